@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use super::pattern::KeyPattern;
+use super::pattern::{KeyPattern, Resemblance};
 
 /// The characters that a store accepts in an id.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -147,6 +147,14 @@ impl IdFormat {
         match &self.0 {
             Form::Pattern(pattern) => pattern.matches(id),
             Form::Plain { .. } => true,
+        }
+    }
+
+    /// Does what [`Self::matches`] does for the id of an application, which may not escape values.
+    pub(super) fn resemblance(&self, id: &str) -> Resemblance {
+        match &self.0 {
+            Form::Pattern(pattern) => pattern.resemblance(id),
+            Form::Plain { .. } => Resemblance::Row,
         }
     }
 

@@ -10,6 +10,7 @@ use async_trait::async_trait;
 use highwater_cdc::apply::{Applied, Descriptions};
 use highwater_cdc::decode::{ChangeEvent, Operation};
 use highwater_cdc::rules::shape::is_cascade_only;
+use highwater_cdc::source::internal::warning_code;
 use highwater_connector::internal::{RebuildLedger, RebuildStore};
 use highwater_connector::{
     Generation, LogRecord, NO_CASCADE_HEADER, SinkContext, TableDescription, TopicPartition,
@@ -22,6 +23,7 @@ use highwater_destination::{
 use sha2::{Digest as _, Sha256};
 
 use super::layout::Layout;
+use super::pattern::Resemblance;
 use super::placement::NO_KEY;
 use super::report::facts_with_stops;
 use super::upkeep::Upkeep;
@@ -90,6 +92,7 @@ impl<C: Cache> Store for InvalidatingSink<C> {
             generation: None,
             tables: HashMap::new(),
             stops: BTreeMap::new(),
+            ambiguous_keys: BTreeMap::new(),
             server: None,
             upkeep: Upkeep::default(),
             rows: 0,
@@ -129,6 +132,8 @@ pub struct Invalidator<C> {
     tables: HashMap<String, CachedTable>,
     /// The reason for each table whose keys cannot be deleted.
     stops: BTreeMap<String, String>,
+    /// For each prefix, the number of keys that its last sweep has left although they may be rows.
+    ambiguous_keys: BTreeMap<String, usize>,
     /// The id of the server that has received the deletes, and a hash of any rules that chose them.
     server: Option<String>,
     upkeep: Upkeep,
@@ -283,17 +288,21 @@ impl<C: Cache> Invalidator<C> {
     /// Deletes every key that has this form.
     async fn sweep(&mut self, format: &IdFormat) -> Result<()> {
         let mut cursor = None;
+        let mut ambiguous = 0;
         loop {
             self.reporter.step()?;
             let IdPage { mut ids, next } =
                 self.cache.list(format.prefix(), cursor.as_deref()).await?;
-            ids.retain(|id| format.matches(id));
+            ambiguous +=
+                ids.iter().filter(|id| format.resemblance(id) == Resemblance::Ambiguous).count();
+            ids.retain(|id| format.resemblance(id) == Resemblance::Row);
             if !ids.is_empty() {
                 self.cache.delete(&ids).await?;
             }
 
             cursor = next;
             if cursor.is_none() {
+                self.ambiguous_keys.insert(format.prefix().to_owned(), ambiguous);
                 return Ok(());
             }
         }
@@ -311,8 +320,36 @@ impl<C: Cache> Invalidator<C> {
             self.delete(Outdated { has_all_tables: true, ..Outdated::default() }).await?;
             self.save_server(self.stops.is_empty().then(|| server.clone())).await?;
             self.server = Some(server);
+            self.publish_status();
         }
         Ok(())
+    }
+
+    /// Stops the tables whose template does not fit their newest version, without waiting for a row.
+    async fn find_stops(&mut self) -> Result<()> {
+        let all = self.context.table_descriptions(&schema_topic(&self.trail.topic)).await?;
+        for description in current_versions(&all) {
+            let layout = Layout::new(self.copy_name(&description.table), description.clone());
+            if let Err(reason) = self.ids_of(&layout, &all) {
+                self.stops.insert(description.table.clone(), reason);
+            }
+        }
+        Ok(())
+    }
+
+    fn publish_status(&self) {
+        let mut status = CopyStatus::default();
+        for (prefix, count) in self.ambiguous_keys.iter().filter(|(_, count)| **count > 0) {
+            let warning = format!(
+                "the keys that start with {prefix} were invalidated, except {count} with more colons \
+                 than the template; if they cache rows, delete them, and make the application write \
+                 a colon in a value as %3A"
+            );
+            status.warn(warning_code::NEEDS_REVIEW, prefix, warning);
+        }
+
+        let stops = self.stops.iter().map(|(table, why)| (table.as_str(), why.as_str())).collect();
+        self.reporter.publish(self.rows, facts_with_stops(status, &stops, 0));
     }
 
     /// Records the server that has received all deletes. With `None`, the next task deletes all keys.
@@ -323,6 +360,18 @@ impl<C: Cache> Invalidator<C> {
             .await?;
         Ok(())
     }
+}
+
+/// Returns the newest description of each table that exists.
+fn current_versions(all: &[TableDescription]) -> Vec<&TableDescription> {
+    let mut ordered = Vec::from_iter(all);
+    ordered.sort_by_key(|it| (it.identity.revision, it.version));
+
+    let mut newest = BTreeMap::new();
+    for description in ordered {
+        newest.insert(description.identity.id.as_ref().unwrap_or(&description.table), description);
+    }
+    newest.into_values().filter(|it| !it.identity.is_dropped).collect()
 }
 
 /// Returns the worker's record of the sink, which outlives its tasks.
@@ -338,6 +387,10 @@ impl<C: Cache> Destination for Invalidator<C> {
         if let Some(ledger) = ledger_of(&*self.context) {
             // An edit that changes nothing reads the ledger.
             self.server = ledger.edit_rebuilds(&|_: &mut RebuildLedger| {}).await?.target_server;
+        }
+        // The last task may have ended with a stopped table.
+        if self.server.is_none() {
+            self.find_stops().await?;
         }
         self.follow_server().await
     }
@@ -360,8 +413,7 @@ impl<C: Cache> Destination for Invalidator<C> {
     }
 
     async fn commit(&mut self, _round: &Round) -> Result<()> {
-        let stops = self.stops.iter().map(|(table, why)| (table.as_str(), why.as_str())).collect();
-        self.reporter.publish(self.rows, facts_with_stops(CopyStatus::default(), &stops, 0));
+        self.publish_status();
         Ok(())
     }
 

@@ -116,6 +116,17 @@ impl<'a> Segment<'a> {
     }
 }
 
+/// The relation of an application's id to a pattern.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Resemblance {
+    /// It matches the whole pattern.
+    Row,
+    /// It matches only if a value contains `:`. `tag:a:lock` can be the row `a:lock`, or the lock of `a`.
+    Ambiguous,
+    /// No row has it.
+    Foreign,
+}
+
 /// A prefix, and one slot for each key column. Its JSON is a stored format.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(super) struct KeyPattern {
@@ -156,6 +167,18 @@ impl KeyPattern {
         self.key_of(id).is_some_and(|key| self.id(&key) == id)
     }
 
+    /// Decides whether an application may have built this id from a row's key, with or without escaping.
+    pub(super) fn resemblance(&self, id: &str) -> Resemblance {
+        if self.matches(id) {
+            return Resemblance::Row;
+        }
+        if !id.strip_prefix(&self.prefix).is_some_and(|rest| fits_unescaped(&self.slots, rest)) {
+            return Resemblance::Foreign;
+        }
+        let has_extra_colons = id.split(':').count() > self.segments().len();
+        if has_extra_colons { Resemblance::Ambiguous } else { Resemblance::Row }
+    }
+
     /// Returns the only key that can have this id.
     pub(super) fn key_of(&self, id: &str) -> Option<Vec<String>> {
         let mut key = vec![String::new(); self.slots.len()];
@@ -189,6 +212,17 @@ impl KeyPattern {
     }
 }
 
+/// Returns true if unescaped values in these slots can give `text`. Such a value can contain its suffix.
+fn fits_unescaped(slots: &[Slot], text: &str) -> bool {
+    let Some((slot, later)) = slots.split_first() else { return text.is_empty() };
+    if slot.suffix.is_empty() {
+        return slot.shape.fits(text);
+    }
+    text.match_indices(slot.suffix.as_str()).any(|(at, suffix)| {
+        slot.shape.fits(&text[..at]) && fits_unescaped(later, &text[at + suffix.len()..])
+    })
+}
+
 /// Reverses the escaping of a pattern, which affects only ASCII characters.
 fn unescape(text: &str) -> Option<String> {
     let mut pieces = text.split('%');
@@ -199,4 +233,27 @@ fn unescape(text: &str) -> Option<String> {
         value.push_str(rest);
     }
     Some(value)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_colon_in_a_value_makes_an_unescaped_id_ambiguous() {
+        for (shape, id, expected) in [
+            (Shape::Integer, "t:17", Resemblance::Row),
+            (Shape::Integer, "t:17:lock", Resemblance::Foreign),
+            (Shape::Text, "t:50%", Resemblance::Row),
+            (Shape::Text, "t:urn%3Aa", Resemblance::Row),
+            (Shape::Text, "t:urn:a", Resemblance::Ambiguous),
+            (Shape::Text, "u:a", Resemblance::Foreign),
+            (Shape::Time, "t:2027-01-04T10:00:00Z", Resemblance::Ambiguous),
+            (Shape::Time, "t:2027-01-04:lock", Resemblance::Foreign),
+        ] {
+            let slots = vec![Slot { column: 0, shape, suffix: String::new() }];
+            let pattern = KeyPattern { prefix: "t:".to_owned(), slots };
+            assert_eq!(pattern.resemblance(id), expected, "{id}");
+        }
+    }
 }

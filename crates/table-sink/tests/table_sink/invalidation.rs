@@ -80,3 +80,32 @@ async fn a_corrected_template_deletes_the_keys_that_a_stop_has_left() {
     pipeline.settle().await;
     assert!(pipeline.ids().is_empty());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_outlives_a_restart() {
+    let mut pipeline = cache(&[]).await;
+    pipeline.migrate(|table| "number".clone_into(&mut table.columns[0].name));
+    pipeline.append("d", &json!({ "number": "1" }), &Null);
+    pipeline.settle().await;
+    pipeline.task = None;
+    pipeline.idle().await;
+    assert_eq!(pipeline.fact("tables_stopped").as_deref(), Some("s.t"));
+
+    pipeline.plant(&["t:1"]);
+    pipeline.store.model = Model::Keys("t:{number}");
+    pipeline.task = None;
+    pipeline.idle().await;
+    assert_eq!(pipeline.fact("tables_stopped"), None);
+    assert!(pipeline.ids().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_truncate_deletes_unescaped_keys_or_warns_about_them() {
+    let mut pipeline = cache(&["t:50%", "t:urn:a"]).await;
+    pipeline.append("t", &Null, &Null);
+    pipeline.idle().await;
+
+    assert_eq!(pipeline.ids(), ["t:urn:a"]);
+    let facts = pipeline.task.as_ref().unwrap().facts();
+    assert!(facts.iter().any(|(_, text)| text.contains("except 1 with more colons")), "{facts:?}");
+}
