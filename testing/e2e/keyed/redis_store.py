@@ -62,3 +62,13 @@ class RedisStore(Store):
 
     def stop(self) -> None:
         self.redis.stop()
+
+    def record_commands(self) -> None:
+        """Makes the slow log keep every command from now on."""
+        for command in "CONFIG SET slowlog-log-slower-than 0", "CONFIG SET slowlog-max-len 1000000", "SLOWLOG RESET":
+            self.redis.call(*command.split())
+
+    def deleted_keys(self) -> set[str]:
+        """Returns the keys that were deleted since `record_commands`."""
+        commands = [entry[3] for entry in self.redis.call("SLOWLOG", "GET", 1_000_000)]
+        return {key for name, *keys in commands if name == "UNLINK" for key in keys}

@@ -36,20 +36,31 @@ class Edits(JoinedTest):
     def test_a_renamed_root_keeps_its_template_and_its_keys(self):
         self.nest(keys={"orders": "order:{id}"})
         self.equals_join(table="order")
-        for command in "CONFIG SET slowlog-log-slower-than 0", "CONFIG SET slowlog-max-len 100000", "SLOWLOG RESET":
-            self.store.redis.call(*command.split())
+        self.store.record_commands()
 
         self.sql("ALTER TABLE orders RENAME TO sales; UPDATE sales SET note = 'renamed'")
         self.eventually("the change arrives", lambda: "renamed" in str(self.store.redis.strings("*")))
         self.assertEqual(self.store.rows("sales"), [])
         self.equals_join(JOIN.replace("FROM orders o", "FROM sales o"), "order")
-        commands = [entry[3] for entry in self.store.redis.call("SLOWLOG", "GET", 100_000)]
-        self.assertEqual([keys for name, *keys in commands if name == "UNLINK"], [])
+        self.assertEqual(self.store.deleted_keys(), set())
         self.verify()
 
         self.sql("CREATE TABLE orders (LIKE sales INCLUDING ALL); INSERT INTO orders VALUES (7, 1, 'new')")
         self.equals_join(table="order")
         self.mirrors("sales")
+
+    def test_a_swap_deletes_no_remaining_document(self):
+        self.sql("CREATE TABLE rebuilt (LIKE orders INCLUDING ALL); INSERT INTO rebuilt VALUES (1, 2, 'rebuilt')")
+        self.nest()
+        self.equals_join()
+        self.mirrors("rebuilt")
+        self.store.record_commands()
+
+        self.each("BEGIN; ALTER TABLE orders RENAME TO earlier; ALTER TABLE rebuilt RENAME TO orders; COMMIT")
+        self.mirrors("earlier")
+        self.has("rebuilt", [])
+        self.assertEqual(self.store.deleted_keys(), {"orders:2", "orders:3", "rebuilt:1"})
+        self.verify()
 
     def test_only_an_unused_file_is_deleted(self):
         self.nest()

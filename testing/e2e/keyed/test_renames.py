@@ -12,23 +12,15 @@ KEYS = {"orders": "order:{id}"}
 class Renames(KeyedTest):
     start_store = RedisStore
 
-    def record_commands(self):
-        for command in "CONFIG SET slowlog-log-slower-than 0", "CONFIG SET slowlog-max-len 1000000", "SLOWLOG RESET":
-            self.store.redis.call(*command.split())
-
-    def deleted_keys(self):
-        commands = [entry[3] for entry in self.store.redis.call("SLOWLOG", "GET", 1_000_000)]
-        return {key for name, *keys in commands if name == "UNLINK" for key in keys}
-
     def test_a_renamed_table_keeps_its_template_also_after_a_loss(self):
         self.deliver(keys=KEYS)
         self.has("order", [{"id": 1, "note": "old order"}])
-        self.record_commands()
+        self.store.record_commands()
         self.sql("ALTER TABLE orders RENAME TO sales; INSERT INTO sales VALUES (2, 'renamed')")
         rows = [{"id": 1, "note": "old order"}, {"id": 2, "note": "renamed"}]
         self.has("order", rows)
         self.verify()
-        self.assertEqual(self.deleted_keys(), set())
+        self.assertEqual(self.store.deleted_keys(), set())
 
         self.store.erase()
         self.has("order", rows)
@@ -54,11 +46,11 @@ class Renames(KeyedTest):
         self.sql("CREATE TABLE rebuilt (LIKE orders INCLUDING ALL); INSERT INTO rebuilt VALUES (1, 'rebuilt')")
         self.mirrors("orders", "rebuilt")
 
-        self.record_commands()
+        self.store.record_commands()
         self.sql("BEGIN; ALTER TABLE orders RENAME TO earlier; ALTER TABLE rebuilt RENAME TO orders; COMMIT")
         self.mirrors("orders", "earlier")
         self.has("rebuilt", [])
-        self.assertEqual(self.deleted_keys(), {"orders:2", "rebuilt:1"})
+        self.assertEqual(self.store.deleted_keys(), {"orders:2", "rebuilt:1"})
         self.verify()
 
     def test_a_swap_in_mariadb_deletes_no_remaining_row(self):
@@ -73,12 +65,12 @@ class Renames(KeyedTest):
         self.apply("--yes")
         self.has("order", [{"id": 1, "note": "first"}])
 
-        self.record_commands()
+        self.store.record_commands()
         # The names of pt-online-schema-change, of gh-ost, and of a rebuild by hand.
         for new, old in ("_orders_new", "_orders_old"), ("_orders_gho", "_orders_del"), ("rebuilt", "earlier"):
             source.run(f"CREATE TABLE {new} LIKE orders; INSERT INTO {new} VALUES (1, '{new}')", "shop")
             source.run(f"RENAME TABLE orders TO {old}, {new} TO orders; DROP TABLE {old}", "shop")
             self.has("order", [{"id": 1, "note": new}])
-            self.assertNotIn("order:1", self.deleted_keys())
+            self.assertNotIn("order:1", self.store.deleted_keys())
         self.verify()
         self.assertEqual(list(self.store.redis.strings("*")), ["order:1"])

@@ -20,6 +20,11 @@ class Search(JoinedTest):
         self.assertEqual([name for name in self.store.index_names() if "lines" in name or "customers" in name], [])
         self.verify()
 
+        # This replaces the index.
+        self.each("ALTER TABLE products DROP title; DELETE FROM orders WHERE id = 2")
+        self.assertEqual(self.find("torch"), [])
+        self.verify()
+
 
 class OpenSearch(Search):
     start_store = OpenSearchStore
