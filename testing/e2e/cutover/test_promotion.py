@@ -210,7 +210,7 @@ class Promotion(BankTest):
 
     def test_an_unreadable_sequence_is_refused_while_the_copy_still_follows(self) -> None:
         self.start("postgres", applies=False, mask={"entries.amount": None})
-        self.old.run("""ALTER ROLE app NOSUPERUSER REPLICATION; GRANT SELECT ON ALL TABLES IN SCHEMA public TO app;
+        self.old.run("""REVOKE open FROM app; GRANT SELECT ON ALL TABLES IN SCHEMA public TO app;
             CREATE PUBLICATION own FOR TABLE payments, entries""")
         self.spec["source"]["settings"] = {"publication.name": "own", "publication.autocreate.mode": "disabled"}
         self.file.write_text(json.dumps(self.spec))

@@ -27,16 +27,12 @@ class ShopTest(unittest.TestCase):
     """Each test has its own source, target and server. The server allows the receiver, `lake` and SHOP_PASSWORD."""
 
     cluster: ClassVar[Cluster]
-    # Whether Highwater's login is a superuser.
-    is_superuser: ClassVar[bool] = False
 
     @classmethod
     def setUpClass(cls) -> None:
         cls.cluster = Cluster()
         cls.addClassCleanup(cls.cluster.stop)
         first_user.in_postgres(cls.cluster, "app", PASSWORD)
-        if cls.is_superuser:
-            cls.cluster.run("ALTER ROLE app SUPERUSER")
 
     def setUp(self) -> None:
         self.cluster.run("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE NOT active")
