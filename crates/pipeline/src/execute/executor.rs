@@ -19,6 +19,7 @@ use crate::model::step::{PipelineStep, StepPlan};
 use crate::model::{Context, refused};
 use crate::observe::copy::CheckedCopy;
 use crate::plan::changes::Changes;
+use crate::plan::document_webhook;
 use crate::repair::rebuild_tables;
 use crate::source::consequences::offer_clearing;
 
@@ -142,7 +143,10 @@ impl<'a> StepExecutor<'a> {
             }
             PipelineStep::RestartIfFailed(part) => connectors::restart_if_failed(api, part).await?,
             PipelineStep::ReadAgain => connectors::read_again(api, intent).await?,
-            PipelineStep::Rebuild(webhook) if webhook.kind == Kind::Webhook => {
+            PipelineStep::Rebuild(webhook)
+                if webhook.kind == Kind::Webhook
+                    || document_webhook::is_sink(&webhook.part.config) =>
+            {
                 webhooks::send_again(self.recorded()?.context, webhook).await?;
             }
             PipelineStep::Rebuild(copy) => {

@@ -2,6 +2,7 @@
 
 use highwater_control::error::CommandError;
 use highwater_control::kind::internal::DOCUMENTS;
+use serde_json::Value;
 
 use crate::file::{DestinationSpec, PipelineSpec};
 
@@ -26,6 +27,11 @@ pub(super) fn store_url(destination: &DestinationSpec, url: String) -> String {
 
 pub(super) fn is_store_url(url: &str) -> bool {
     url.starts_with(PREFIX)
+}
+
+/// Returns true for the configuration of that store's sink.
+pub(crate) fn is_sink(config: &Value) -> bool {
+    config["store.url"].as_str().is_some_and(is_store_url)
 }
 
 /// Rejects the keys of a webhook that cannot work with documents.
