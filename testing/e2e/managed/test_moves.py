@@ -152,8 +152,7 @@ class Postgres(RoundTrip):
         new.run("GRANT DELETE ON sales TO reports; GRANT SELECT ON sales TO anon, web")
 
         self.succeed("cutover", old, new, "--check")
-        self.assertNotRegex(self.succeed("cutover", old, new, "--check"), r"only the target grants .* TO \"service_role")
-        self.succeed("cutover", old, new)
+        self.assertNotIn('TO "service_role"', self.succeed("cutover", old, new))
 
         new.run(f"SET ROLE service_role; {SELL} RESET ROLE; CREATE TABLE later (id int)")
         holders = """SELECT string_agg(name, ' ' ORDER BY name)
