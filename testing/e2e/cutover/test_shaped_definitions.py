@@ -109,8 +109,10 @@ class ShapedDefinitions(BankTest):
         self.start("postgres", STATES.format(default="'paid'"), where={"orders": "status = 'paid'"})
         self.assertNotIn("settled", self.shell(f"{CUT_OVER} --check"))
 
-        self.new.run("CREATE OR REPLACE VIEW settled AS SELECT id FROM orders WHERE status <> 'paid'")
-        done = self.server.run(f"{CUT_OVER} --check", env=self.environment)
+        # Somebody else's view keeps the cut-over from repairing this one.
+        self.new.run("""DROP VIEW settled; CREATE VIEW settled AS SELECT status FROM orders WHERE status <> 'paid';
+            CREATE VIEW report AS TABLE settled""")
+        done = self.server.run(CUT_OVER, env=self.environment)
         self.assertRegex(done.stderr + done.stdout, "view public.settled.* differs")
 
     def test_mysql_can_be_cut_over_without_its_labels_and_comments(self) -> None:
