@@ -3,10 +3,12 @@
 # suite: part=direct/small-tables full
 
 import contextlib
+import subprocess
 from urllib.parse import urlsplit
 
 from testing.e2e.direct.gate import marked
 from testing.e2e.direct.pipeline import DirectTest, Pipeline
+from testing.e2e.verify.engines import ENVIRONMENT
 from testing.support.counting_relay import CountingRelay
 from testing.support.waiting import wait_until
 
@@ -150,12 +152,67 @@ class Postgres(SmallTablesTest):
         pipeline.gate.release()
         pipeline.assert_equal()
 
+    def test_a_locked_table_leaves_the_others_of_its_group_unlocked(self):
+        pipeline = Pipeline(self, "postgres")
+        pipeline.gate.hold_at(NAMES[0])
+        pipeline.apply()
+        self.await_hold(pipeline.gate)
+
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+        with subprocess.Popen(self.source.client(), env=ENVIRONMENT, text=True, **pipes) as holder:
+            print("BEGIN; LOCK t40; SELECT 1;", file=holder.stdin, flush=True)
+            holder.stdout.readline()
+            pipeline.gate.release()
+            wait_until("t39 is read", lambda: pipeline.snapshot_rows()["t39"] == ROWS, every=0.3, details=self.details)
+            # A group that waited for t40 would hold t35, and deadlock with this migration.
+            holder.communicate("ALTER TABLE t35 ADD extra int; COMMIT;")
+        self.assertEqual(holder.returncode, 0)
+        pipeline.assert_equal()
+
     def test_the_target_rejects_a_group_once(self):
         pipeline = Pipeline(self, "postgres")
         check = "CASE WHEN id = 2 THEN nextval('public.writes') > 1 ELSE true END"
         target = pipeline.copies["postgres"].database
         target.run(f"CREATE SEQUENCE writes; CREATE TABLE t40 ({COLUMNS}, CHECK ({check}))")
         pipeline.apply()
+        pipeline.assert_equal()
+
+
+class DescribedAhead(SmallTablesTest):
+    """The source stops in a group, whose later tables then have descriptions but no rows."""
+
+    names = NAMES[:7]
+
+    def stop_at_second_table(self, pipeline):
+        # An error discards the records of its poll, so the large row comes after a full one.
+        self.source.run(
+            "ALTER TABLE t01 ADD pad text; INSERT INTO t01 SELECT generate_series(4, 2500);"
+            "UPDATE t01 SET pad = repeat('x', 20000) WHERE id = 2500"
+        )
+        pipeline.source["settings"]["producer.override.max.request.size"] = "10000"
+        self.server.run(["pipeline", "apply", pipeline.write()])
+        wait_until("the source stops", lambda: "RECORD_TOO_LARGE" in self.log(), every=0.3, details=self.details)
+
+        def is_described():
+            command = ["kcat", "-C", "-q", "-e", "-b", self.server.kafka, "-t", f"{pipeline.name}.schema"]
+            return b"t06" in subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout
+
+        wait_until("the last table is described", is_described, every=0.3, details=self.details)
+        self.assertNotIn("t06", pipeline.snapshot_rows())
+        self.server.kill()
+        self.source.run("UPDATE t01 SET pad = NULL")
+
+    def test_tables_that_change_before_their_rows_are_read(self):
+        pipeline = Pipeline(self, "postgres", "mysql", "lake")
+        self.stop_at_second_table(pipeline)
+
+        self.source.run(
+            "ALTER TABLE t02 RENAME n TO m; UPDATE t02 SET m = 5 WHERE id = 1;"
+            "ALTER TABLE t03 RENAME TO renamed; DELETE FROM renamed WHERE id = 1;"
+            "ALTER TABLE t04 DROP n; ALTER TABLE t04 ADD extra int DEFAULT 8;"
+            "TRUNCATE t05; INSERT INTO t05 VALUES (9, 9, 'only'); ALTER TABLE t06 ALTER n TYPE bigint"
+        )
+        self.server.start()
         pipeline.assert_equal()
 
 

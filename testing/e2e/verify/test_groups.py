@@ -119,6 +119,37 @@ class Groups(unittest.TestCase):
             GRANT SHOW VIEW ON {source.name}.t1 TO partial""")
         self.assertEqual(verify(source.url("partial:p"), target.url()), {"t0": "equal", "t1": "incomplete"})
 
+    def test_rows_that_a_policy_hides_are_not_left_out(self):
+        source, target = Schema.create("postgres"), Schema.create("postgres")
+        create([source, target], range(2))
+        target.run("DELETE FROM t1 WHERE id = 2")
+        user = f"{source.name}_reader"
+        source.run(f"""CREATE USER {user} PASSWORD 'p'; GRANT SELECT ON t0, t1, t0_id_seq, t1_id_seq TO {user};
+            ALTER TABLE t1 ENABLE ROW LEVEL SECURITY; CREATE POLICY first ON t1 USING (id = 1)""")
+        self.assertEqual(verify(source.url(f"{user}:p"), target.url()), {"t0": "equal", "t1": "incomplete"})
+
+    def test_texts_that_a_collation_or_a_type_equates_are_different(self):
+        schemas = [Schema.create("postgres"), Schema.create("postgres")]
+        for schema, text in zip(schemas, "aA", strict=True):
+            schema.run(f"""CREATE EXTENSION citext;
+                CREATE COLLATION caseless (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
+                CREATE TABLE collated (id int PRIMARY KEY, v text COLLATE caseless);
+                CREATE TABLE typed (id int PRIMARY KEY, v citext);
+                INSERT INTO collated VALUES (1, '{text}'); INSERT INTO typed VALUES (1, '{text}')""")
+        self.assertEqual(verify(*(schema.url() for schema in schemas)), {"collated": "different", "typed": "different"})
+
+    def test_rows_in_another_table_of_the_group_are_different(self):
+        for engine in "postgres", "mysql":
+            with self.subTest(engine):
+                schemas = [Schema.create(engine), Schema.create(engine)]
+                # The names differ only in case, which MySQL's catalog may ignore.
+                names = ['"Twin"' if engine == "postgres" else "Twin", "twin"]
+                fill = "CREATE TABLE {0} (id int PRIMARY KEY); INSERT INTO {0} VALUES ({1});"
+                for schema, values in zip(schemas, [(1, 2), (2, 1)], strict=True):
+                    schema.run("".join(map(fill.format, names, values)))
+                results = verify(*(schema.url() for schema in schemas))
+                self.assertEqual(list(results.values()), ["different", "different"])
+
     def test_a_locked_table_does_not_fail_its_group(self):
         for engine, lock in ("postgres", "BEGIN; LOCK t1;"), ("mysql", "LOCK TABLES t1 WRITE;"):
             with self.subTest(engine):
