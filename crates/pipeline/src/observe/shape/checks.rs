@@ -25,7 +25,6 @@ use crate::model::{listed, refused, settings_of};
 use crate::observe::checks::Checks;
 use crate::observe::row_rules::DESCRIPTION_TIMEOUT;
 use crate::plan::changes::{Change, Changes, DestinationChange};
-use crate::plan::document_webhook::DOCUMENT_WEBHOOK;
 use crate::plan::effects::keeps_rows;
 use crate::plan::shape::constraints::{
     ConstrainedColumn, ConstraintKind, FilteredKey, MaskConflict,
@@ -357,13 +356,12 @@ impl Checks<'_> {
     }
 
     /// Returns true if a destination has no rows that a changed rule could outdate.
+    /// That includes a webhook with documents, whose sink sends them all again by itself.
     fn only_invalidates(&self, destination: &DestinationChange<'_>) -> bool {
         let DestinationChange { wanted, change, .. } = destination;
         let kind = self.context.kinds.target(&wanted.url);
         wanted.kind == Kind::Copy
-            && kind.is_ok_and(|kind| {
-                kind.name() != DOCUMENT_WEBHOOK && kind.comparison_obstacle(&change.after).is_some()
-            })
+            && kind.is_ok_and(|kind| kind.comparison_obstacle(&change.after).is_some())
     }
 
     /// Returns the tables whose rows an existing destination has in another shape.
