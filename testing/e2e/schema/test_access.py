@@ -103,6 +103,9 @@ class Access(CutoverTest):
         source.run(f"""CREATE USER {old} PASSWORD '{PASSWORD}'; GRANT SELECT ON orders TO {old}; CREATE SCHEMA "A, b";
             ALTER ROLE {old} SET work_mem = '7MB'; ALTER DATABASE {source.name} SET search_path = "A, b";
             ALTER DATABASE {source.name} SET app.key = '{PASSWORD}'""")
+        # The cut-over copies a custom setting only as a superuser.
+        target.run("ALTER ROLE admin SUPERUSER")
+        self.addCleanup(target.run, "ALTER ROLE admin NOSUPERUSER")
         self.assertIn("OLD=NEW", self.replicate(source, target, f"{FULL} --map-role {old}", 3))
         self.replicate(source, target, f"{FULL} --map-role {old}={new}")
         source.run(f"ALTER DATABASE {source.name} SET default_transaction_read_only = on")
@@ -141,7 +144,7 @@ class Access(CutoverTest):
     def test_a_materialized_view_is_filled_as_its_owner_under_the_settings(self) -> None:
         source, target = self.pair("postgres", "postgres")
         web = f"{source.name}_web"
-        source.run(f"""CREATE ROLE {web}; ALTER DATABASE {source.name} SET timezone = 'Asia/Tokyo';
+        source.run(f"""CREATE ROLE {web} ROLE admin; ALTER DATABASE {source.name} SET timezone = 'Asia/Tokyo';
             ALTER TABLE orders ENABLE ROW LEVEL SECURITY; CREATE POLICY own ON orders USING (id = 2);
             CREATE MATERIALIZED VIEW feed AS SELECT id, timestamptz '2020-01-01 20:00Z'::date FROM orders;
             CREATE MATERIALIZED VIEW digest AS TABLE feed; ALTER MATERIALIZED VIEW feed OWNER TO {web}""")
