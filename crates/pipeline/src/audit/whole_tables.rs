@@ -50,7 +50,7 @@ struct WholeTables {
     stops: TableStops,
 }
 
-/// What the comparisons have found in one table and its partitions.
+/// The findings of the comparisons in one table and its partitions.
 #[derive(Default)]
 struct TableFinding {
     range: RangeResult,

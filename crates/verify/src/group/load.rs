@@ -1,6 +1,6 @@
 //! Decides which tables are small, and which of them share a statement. No I/O.
 
-/// What a statement reads and locks in one database.
+/// The data that a statement reads and locks in one database.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Load {
     pub(super) rows: u64,

@@ -182,7 +182,7 @@ impl SqlCutover<'_> {
         let difference = |Omission { reason, kind, name, .. }| {
             let Reason::Rejected(cause) = reason else { return None };
             let cause = show_row_data(&cause);
-            // The sink's writes do not stand in the way of a key, so its change would fail again.
+            // The sink's writes did not cause the failure, so the key's change would fail again.
             let (what, impact) = if kind == "primary key" {
                 (format!("cannot be made as in the source, because {cause}"), Impact::Essential)
             } else {

@@ -3,7 +3,7 @@
 use super::Counter;
 use crate::{TableName, TargetNames};
 
-/// What a counter does in the target. Two counters correspond if they have a role in common.
+/// The use of a counter in the target. Two counters correspond if they have a role in common.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Role {
     is_ascending: bool,
