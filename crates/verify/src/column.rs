@@ -123,6 +123,11 @@ impl Digits {
     }
 }
 
+/// Returns true for MySQL's binary types of at most 64 KiB. Spatial types have no such limit.
+fn is_short_binary(type_name: &str) -> bool {
+    matches!(type_name, "binary" | "varbinary" | "tinyblob" | "blob" | "point" | "vector")
+}
+
 /// Returns MySQL's SQL for a binary value as PostgreSQL prints it.
 fn binary_text(column: &str) -> String {
     format!(r"CONCAT('\\x', LOWER(HEX({column})))")
@@ -222,10 +227,8 @@ impl Column {
             (Engine::Postgres, _) => {
                 format!("CASE num_nulls({column}) WHEN 0 THEN concat({column}) END")
             }
-            (_, Kind::Binary) if matches!(&*self.type_name, "mediumblob" | "longblob") => {
-                long_binary_text(&column)
-            }
-            (_, Kind::Binary) => binary_text(&column),
+            (_, Kind::Binary) if is_short_binary(&self.type_name) => binary_text(&column),
+            (_, Kind::Binary) => long_binary_text(&column),
             (_, Kind::Bits(width)) => format!("LPAD(BIN({column} + 0), {width}, '0')"),
             // The addition removes the padding of ZEROFILL.
             (_, Kind::Integer | Kind::Decimal { .. }) => format!("CONCAT({column} + 0)"),
@@ -277,6 +280,25 @@ impl Column {
             }
             _ if !self.composite_type.is_empty() => format!("{quoted}::{}", self.composite_type),
             _ => quoted,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_long_binary_types_are_guarded_against_a_false_null() {
+        for (declared, expected) in [
+            ("longblob", true),
+            ("geometry", true),
+            ("multipolygon", true),
+            ("geomcollection", true),
+            ("varbinary(16)", false),
+        ] {
+            let sql = Column::of_mysql("c", declared).text();
+            assert_eq!(sql.contains("max_allowed_packet"), expected, "{declared}");
         }
     }
 }
