@@ -121,6 +121,18 @@ impl StoreKind for RedisKind {
         })
     }
 
+    async fn inherited_data(store: &mut RedisStore, table: &Table) -> Result<Option<String>> {
+        let ids = &table.address.ids;
+        let owners = store.owners(ids).await?;
+        let has_consent = owners.right(&store.connector, table) == Right::Consented;
+        if !has_consent && !owners.has_part_of(&store.connector, ids) {
+            return Ok(None);
+        }
+
+        let key = scan::first_match(store.connection.get().await?, ids).await?;
+        Ok(key.map(|key| format!("key {key:.100}")))
+    }
+
     async fn adopt(store: &mut RedisStore, table: &Table) -> Result<()> {
         let ids = &table.address.ids;
         let mut owners = store.owners(ids).await?;

@@ -58,6 +58,19 @@ class Ownership(KeyedTest):
         self.eventually("the key is gone", lambda: not self.store.redis.call("EXISTS", "order:9"))
         self.verify()
 
+    def test_a_deleted_pipeline_leaves_no_right_to_its_keys(self):
+        self.deliver()
+        self.mirrors("orders")
+        self.highwater("pipeline", "delete", "shop", "--yes")
+
+        self.plant("orders:9")
+        self.assertIn("overwrite: true", self.deliver(code=3))
+        self.assertEqual(self.store.redis.call("GET", "orders:9"), "theirs")
+
+        self.deliver(overwrite=True)
+        self.eventually("the key is gone", lambda: not self.store.redis.call("EXISTS", "orders:9"))
+        self.mirrors("orders")
+
     def test_a_second_pipeline_cannot_share_the_keys_of_an_empty_table(self):
         self.sql("DELETE FROM orders")
         self.deliver(tables=["orders"])

@@ -29,10 +29,7 @@ pub(super) async fn occupied_tables<K: StoreKind>(
             continue;
         }
         if let Some(data) = K::existing_data(store, &table).await.map_err(unusable)? {
-            let what = format!(
-                "the target already has {data}, which the copy of {} would replace or remove",
-                table.name
-            );
+            let what = conflict(&data, &table);
             if has_run {
                 return Err(consent_has_ended(&what));
             }
@@ -43,6 +40,35 @@ pub(super) async fn occupied_tables<K: StoreKind>(
         }
     }
     Ok(occupied)
+}
+
+/// Rejects a new sink that would replace data under the rights of an earlier one with its name. Those
+/// rights outlive their pipeline, after which an application may have written there.
+pub(super) async fn check_inherited_data<K: StoreKind>(
+    store: &mut K::Store,
+    tables: &[Table],
+    options: &ReplicateOptions,
+) -> CommandResult<()> {
+    let is_repeated = options.is_from_file && options.was_applied;
+    if options.overwrite && !is_repeated {
+        return Ok(());
+    }
+
+    for table in tables {
+        if let Some(data) = K::inherited_data(store, table).await.map_err(unusable)? {
+            let what = conflict(&data, table);
+            if is_repeated {
+                return Err(consent_has_ended(&what));
+            }
+            return Err(consent_is_missing(&what));
+        }
+    }
+    Ok(())
+}
+
+fn conflict(data: &str, table: &Table) -> String {
+    let name = &table.name;
+    format!("the target already has {data}, which the copy of {name} would replace or remove")
 }
 
 fn consent_is_missing(what: &str) -> CommandError {

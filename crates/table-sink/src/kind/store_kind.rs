@@ -76,6 +76,12 @@ pub trait StoreKind: Send + Sync + 'static {
         }
     }
 
+    /// Names some data that [`Self::existing_data`] omits because the connector's name has a right to it,
+    /// although another program may have written it since. By default there is none.
+    async fn inherited_data(_store: &mut Self::Store, _table: &Table) -> Result<Option<String>> {
+        Ok(None)
+    }
+
     /// Takes over a table's existing data before the sink runs, with the operator's consent (rule R15).
     async fn adopt(_store: &mut Self::Store, _table: &Table) -> Result<()> {
         Ok(())

@@ -21,7 +21,7 @@ use serde_json::Value;
 
 use super::catalog::{PlannedTable, planned_tables};
 use super::layout::place_tables;
-use super::occupancy::occupied_tables;
+use super::occupancy::{check_inherited_data, occupied_tables};
 use super::settings::{
     PASSWORD, StoreSettings, URL, concealed_key, definition, invalid, settings_of, unusable,
 };
@@ -241,6 +241,9 @@ impl<K: StoreKind, L: DocumentLayer> Target for StoreTarget<K, L> {
         }
 
         if contents != Contents::Nothing {
+            if draft.stored_sink.is_none() {
+                check_inherited_data::<K>(&mut store, &tables, &draft.options).await?;
+            }
             let occupied = occupied_tables::<K>(&mut store, tables, &draft.options).await?;
             self.adoption = Some((store, occupied));
         }
