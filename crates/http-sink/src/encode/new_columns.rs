@@ -10,7 +10,11 @@ use highwater_cdc::schema::SchemaAction;
 
 /// What has happened to a table since its last snapshot mark.
 enum Alteration {
-    Added(Vec<String>),
+    Added {
+        names: Vec<String>,
+        /// The key of the last row that was read since the last addition.
+        last_key: Option<Vec<u8>>,
+    },
     /// Existing values may have changed without a record.
     Other,
 }
@@ -23,6 +27,7 @@ impl NewColumns {
         match change.operation {
             Operation::SnapshotBegin | Operation::SnapshotEnd => _ = self.0.remove(table),
             Operation::Gap => _ = self.0.insert(table.to_owned(), Alteration::Other),
+            Operation::SnapshotRow => self.note_row(table, change.key.unwrap_or_default()),
             Operation::Ddl => {
                 let schema_change = change.schema_change().ok().flatten();
                 for action in schema_change.into_iter().flat_map(|it| it.actions) {
@@ -33,13 +38,25 @@ impl NewColumns {
         }
     }
 
+    /// Such a read has no end mark, but its keys ascend. Any other key belongs to a later read.
+    fn note_row(&mut self, table: &str, key: &[u8]) {
+        let Some(Alteration::Added { last_key, .. }) = self.0.get_mut(table) else { return };
+        if last_key.as_deref().is_some_and(|last| key <= last) {
+            self.0.remove(table);
+        } else {
+            *last_key = Some(key.to_vec());
+        }
+    }
+
     fn note_action(&mut self, table: &str, action: SchemaAction) {
         match action {
             SchemaAction::TableCreated | SchemaAction::NullabilityChanged { .. } => {}
             SchemaAction::ColumnAdded { name, .. } => {
-                let known = self.0.entry(table.to_owned()).or_insert(Alteration::Added(Vec::new()));
-                if let Alteration::Added(names) = known {
+                let first = Alteration::Added { names: Vec::new(), last_key: None };
+                let known = self.0.entry(table.to_owned()).or_insert(first);
+                if let Alteration::Added { names, last_key } = known {
                     names.push(name);
+                    *last_key = None;
                 }
             }
             _ => _ = self.0.insert(table.to_owned(), Alteration::Other),
@@ -48,7 +65,7 @@ impl NewColumns {
 
     /// Returns true if the table has gained columns, none of which is `tested`, and has no other change.
     pub(super) fn are_untested(&self, table: &str, tested: &[&str]) -> bool {
-        matches!(self.0.get(table), Some(Alteration::Added(names))
+        matches!(self.0.get(table), Some(Alteration::Added { names, .. })
             if names.iter().all(|name| !tested.contains(&name.as_str())))
     }
 }
@@ -59,6 +76,20 @@ mod tests {
 
     fn added(name: &str) -> SchemaAction {
         SchemaAction::ColumnAdded { id: None, name: name.into(), source_type: "int".into() }
+    }
+
+    #[test]
+    fn a_new_column_explains_only_one_read() {
+        let mut columns = NewColumns::default();
+        for name in ["note", "remark"] {
+            columns.note_action("s.t", added(name));
+            columns.note_row("s.t", b"a");
+            columns.note_row("s.t", b"b");
+            assert!(columns.are_untested("s.t", &["tenant"]));
+        }
+
+        columns.note_row("s.t", b"b");
+        assert!(!columns.are_untested("s.t", &["tenant"]));
     }
 
     #[test]
