@@ -40,6 +40,14 @@ class Renames(KeyedTest):
         self.mirrors("archive")
         self.verify()
 
+    def test_a_table_that_is_renamed_out_of_the_selection_loses_its_keys(self):
+        self.write({"store": self.destination()}, tables=["order*", "customers"])
+        self.apply("--yes")
+        self.mirrors("orders")
+        self.sql("ALTER TABLE orders RENAME TO archive; INSERT INTO archive VALUES (2, 'late')")
+        self.has("orders", [])
+        self.has("archive", [])
+
     def test_a_swap_in_postgres_deletes_no_remaining_row(self):
         self.sql("INSERT INTO orders VALUES (2, 'vanishes')")
         self.deliver()
