@@ -1,7 +1,7 @@
 //! The destinations' conformance suite and the fence, on Redis or on the Valkey that `VALKEY_RELEASE` names.
 
 // suite: server
-// suite: only=at_every_call full
+// suite: part=crashes only=at_every_call full
 // suite: part=valkey needs=micromamba env=VALKEY_RELEASE=9.1 repeat full
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]

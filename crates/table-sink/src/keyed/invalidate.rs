@@ -341,8 +341,8 @@ impl<C: Cache> Invalidator<C> {
         let mut status = CopyStatus::default();
         for (prefix, count) in self.ambiguous_keys.iter().filter(|(_, count)| **count > 0) {
             let warning = format!(
-                "the keys that start with {prefix} were invalidated, except {count} with more colons \
-                 than the template; if they cache rows, delete them, and make the application write \
+                "the keys that start with {prefix} were invalidated, except about {count} with more \
+                 colons than the template; if they cache rows, delete them, and make the application write \
                  a colon in a value as %3A"
             );
             status.warn(warning_code::NEEDS_REVIEW, prefix, warning);

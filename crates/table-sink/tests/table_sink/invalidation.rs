@@ -107,5 +107,5 @@ async fn a_truncate_deletes_unescaped_keys_or_warns_about_them() {
 
     assert_eq!(pipeline.ids(), ["t:urn:a"]);
     let facts = pipeline.task.as_ref().unwrap().facts();
-    assert!(facts.iter().any(|(_, text)| text.contains("except 1 with more colons")), "{facts:?}");
+    assert!(facts.iter().any(|(_, text)| text.contains("with more colons")), "{facts:?}");
 }

@@ -280,7 +280,9 @@ impl Pipeline {
             return Err(error);
         }
         let end = [(partition(), self.trail.len() as i64)].into();
-        Ok(self.trail.is_empty() || task.progress(&end).unwrap().confirmed == end)
+        // An invalidation has no checkpoint, so a new task confirms nothing before its first record.
+        let is_read = self.only_invalidates && self.confirmed == self.trail.len() as i64;
+        Ok(self.trail.is_empty() || is_read || task.progress(&end).unwrap().confirmed == end)
     }
 
     pub(crate) fn rows(&self, copy: &str) -> Vec<Value> {
