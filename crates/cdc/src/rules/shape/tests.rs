@@ -315,10 +315,11 @@ fn the_delete_of_a_failing_parent_serves_only_its_cascade() {
     let spec = ShapeSpec::parse(&json!({ "t": rules }).to_string()).unwrap();
     let shaper = TrailShaper::new(DestinationShape::new(spec, None).unwrap());
 
-    for (old, is_withheld) in [
-        (json!({"id": 1, "region": "us"}), true),
-        (json!({"id": 1, "region": "eu"}), false),
-        (json!({"id": 1}), false),
+    // Without the tested value, the key may be a failing row's, so a reader's table stops.
+    for (old, is_withheld, reaches_readers) in [
+        (json!({"id": 1, "region": "us"}), true, Ok(false)),
+        (json!({"id": 1, "region": "eu"}), false, Ok(true)),
+        (json!({"id": 1}), false, Err(ShapeRule::Where)),
     ] {
         let delete = record("d", &old, &Value::Null, "");
         let LogRecord { key, value, headers, .. } = &delete;
@@ -326,8 +327,9 @@ fn the_delete_of_a_failing_parent_serves_only_its_cascade() {
 
         let for_sinks = shape.apply(&delete, &event).unwrap().unwrap();
         assert_eq!(is_cascade_only(&for_sinks), is_withheld, "{old}");
-        let for_readers = shaper.apply(&lineage, &delete, &event).unwrap().record;
-        assert_eq!(for_readers.is_none(), is_withheld, "{old}");
+        let for_readers = shaper.apply(&lineage, &delete, &event);
+        let is_sent = for_readers.map(|it| it.record.is_some()).map_err(|error| error.rule);
+        assert_eq!(is_sent, reaches_readers, "{old}");
     }
 }
 
