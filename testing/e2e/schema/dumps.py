@@ -27,7 +27,7 @@ SINK_TABLES = ("highwater_offsets", "highwater_tables", "highwater_snapshot_keys
 def pg_dump(database: Schema, *flags: str) -> str:
     command = [f"{postgres_server()[1]}/pg_dump", "--schema-only", "--no-publications", *flags]
     command += [f"--exclude-table=*.{name}" for name in SINK_TABLES]
-    return subprocess.check_output([*command, database.url()], text=True)
+    return subprocess.check_output([*command, database.url("open")], text=True)
 
 
 def mysqldump(database: Schema) -> str:
