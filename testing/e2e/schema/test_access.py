@@ -82,9 +82,15 @@ class Access(CutoverTest):
         self.command("cutover", source, target, "--finish")
         return printed
 
+    def use_superuser(self, database: Schema) -> None:
+        database.run("ALTER ROLE admin SUPERUSER")
+        self.addCleanup(database.run, "ALTER ROLE admin NOSUPERUSER")
+
     def test_the_dumps_are_equal_after_random_grants(self) -> None:
         for case in range(int(os.environ.get("HW_CASES") or os.environ.get("HW_SCALE") or 1)):
             source, target = Schema.create("postgres"), Schema.create("postgres")
+            # The grants may leave an object without any role that can read it.
+            self.use_superuser(source)
             roles = [f'"{source.name} {name}"' for name in ("App", "it's", "web")]
             grants = random_grants(random.Random(f"{os.environ.get('HW_SEED', 1)} {case}"), roles)
             source.run("".join(f"CREATE ROLE {role};" for role in roles) + OBJECTS + grants)
@@ -104,8 +110,7 @@ class Access(CutoverTest):
             ALTER ROLE {old} SET work_mem = '7MB'; ALTER DATABASE {source.name} SET search_path = "A, b";
             ALTER DATABASE {source.name} SET app.key = '{PASSWORD}'""")
         # The cut-over copies a custom setting only as a superuser.
-        target.run("ALTER ROLE admin SUPERUSER")
-        self.addCleanup(target.run, "ALTER ROLE admin NOSUPERUSER")
+        self.use_superuser(target)
         self.assertIn("OLD=NEW", self.replicate(source, target, f"{FULL} --map-role {old}", 3))
         self.replicate(source, target, f"{FULL} --map-role {old}={new}")
         source.run(f"ALTER DATABASE {source.name} SET default_transaction_read_only = on")
@@ -128,15 +133,16 @@ class Access(CutoverTest):
     def test_an_ordinary_user_transfers_owners_and_maps_policies(self) -> None:
         source, target = self.pair("postgres", "postgres")
         user, app, old, new = (f"{source.name}_{name}" for name in ("user", "app", "old", "new"))
-        source.run(f"""CREATE USER {user} PASSWORD 'w'; CREATE ROLE {app}; CREATE ROLE {old}; CREATE ROLE {new};
-            ALTER DATABASE {target.name} OWNER TO {user}; GRANT CREATE ON SCHEMA public TO {app};
+        source.run(f"""CREATE USER {user} PASSWORD 'w'; CREATE ROLE {app} ROLE admin; CREATE ROLE {old};
+            CREATE ROLE {new}; ALTER DATABASE {target.name} OWNER TO {user}; GRANT CREATE ON SCHEMA public TO {app};
             ALTER TABLE orders OWNER TO {app}, ENABLE ROW LEVEL SECURITY; GRANT SELECT ON orders, other TO {old};
             CREATE POLICY own ON orders TO {old} USING (id = 2)""")
+        source.run(f"ALTER DATABASE {source.name} OWNER TO admin; ALTER TABLE other OWNER TO admin")
         self.replicate(source, target.url(f"{user}:w"), f"{FULL} --map-role {old}={new}")
         command = f"highwater cutover {source.url()} {target.url(f'{user}:w')} --strict"
         target.run(statements(self.shell(command, 3)))
         printed = self.shell(f"{command} --accept 'privileges on table public.other'")
-        self.assertIn(f"role {user} takes the place of the source's role postgres", printed)
+        self.assertIn(f"role {user} takes the place of the source's role admin", printed)
         self.assertEqual(target.run("SELECT tableowner FROM pg_tables WHERE tablename = 'orders'"), app)
         self.assertEqual(target.run(f"SET ROLE {new}; SELECT id FROM orders"), "2")
         self.assertRaisesRegex(RuntimeError, "denied", target.run, f"SET ROLE {new}; TABLE other")
