@@ -82,10 +82,6 @@ class Access(CutoverTest):
         self.command("cutover", source, target, "--finish")
         return printed
 
-    def use_superuser(self, database: Schema) -> None:
-        database.run("ALTER ROLE admin SUPERUSER")
-        self.addCleanup(database.run, "ALTER ROLE admin NOSUPERUSER")
-
     def test_the_dumps_are_equal_after_random_grants(self) -> None:
         for case in range(int(os.environ.get("HW_CASES") or os.environ.get("HW_SCALE") or 1)):
             source, target = Schema.create("postgres"), Schema.create("postgres")

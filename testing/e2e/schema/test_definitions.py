@@ -99,6 +99,7 @@ class Definitions(CutoverTest):
     def test_every_kind_is_compared_in_both_directions(self) -> None:
         source = Schema.create("postgres")
         source.run(OBJECTS + "TRUNCATE client, sale, visit")
+        self.use_superuser(source)
         target = self.restored(source)
         self.assertEqual(self.listed(source, target), set())
         source.run(";".join(CHANGES.values()))
@@ -106,6 +107,8 @@ class Definitions(CutoverTest):
         self.assertEqual(self.listed(target, source), set(CHANGES))
 
     def test_every_kind_follows(self) -> None:
+        # Only a superuser can create a foreign-data wrapper.
+        self.use_superuser(Schema("postgres", "postgres"))
         source, target = self.begin(OBJECTS)
         self.assertEqual(self.listed(source, target), set())
         source.run(";".join(CHANGES.values()))
@@ -274,7 +277,7 @@ class Definitions(CutoverTest):
         others = {"subscription s", "version of extension citext"}
         self.assertEqual(self.listed(source, target), places | others)
         owner, publication = (note for note in self.notes(source, target) if note.startswith("remark"))
-        self.assertIn("extension citext belongs to postgres", owner)
+        self.assertIn("extension citext belongs to open", owner)
         self.assertIn("publication p differs", publication)
 
     def test_a_pipeline_without_a_ledger_drops_its_outdated_objects(self) -> None:

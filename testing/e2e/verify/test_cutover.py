@@ -61,6 +61,11 @@ class CutoverTest(ReplicateTest):
         [command] = re.findall(r"^ +(highwater allow-overwrite .*)", printed, re.MULTILINE)
         return self.shell(f"HIGHWATER_TARGET_PASSWORD={PASSWORD} {command}", exit_code)
 
+    def use_superuser(self, database: Schema) -> None:
+        """Makes the default PostgreSQL login a superuser until the test ends."""
+        database.run("ALTER ROLE admin SUPERUSER")
+        self.addCleanup(database.run, "ALTER ROLE admin NOSUPERUSER")
+
     def notes(self, source: Schema, target: Schema, flags: str = "") -> list[str]:
         report = json.loads(self.command("verify", source, target, f"--recheck 0s --json {flags}"))
         return [f"{note['kind']}: {note['what']}" for note in report["notes"]]
