@@ -37,9 +37,9 @@ use crate::waiting::goal::Goal;
 
 type Result<T> = std::result::Result<T, CommandError>;
 
-/// What an error reports as kept, if it occurs while the copy is prepared.
+/// The data that an error reports as kept, if it occurs while the copy is prepared.
 const STILL_COPIED: &str = "the copy, which still follows its source";
-/// What an error of any later step reports as kept.
+/// The data that an error of any later step reports as kept.
 const INCOMPLETE: &str = "the copy's rows; its sink is stopped, and the promotion is not complete";
 
 /// One action of a promotion. Each can be repeated after a crash.

@@ -102,7 +102,7 @@ struct FieldMask {
     replacement: FieldReplacement,
 }
 
-/// What is left of a path at some value. A name can have several readings, and each leaves one.
+/// The rest of a path at some value. A name can have several readings, and each leaves one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Remainder<'a> {
     path: &'a str,
