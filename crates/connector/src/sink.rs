@@ -20,7 +20,9 @@ use crate::definitions::Definitions;
 use crate::{
     Claim, Config, ConfigDef, ConnectorError, Fact, Hw, Problem, SideTopics, TableDescription,
 };
-use operations::{Attempt, AttemptContent, Replay, RuleSettings, SampleRow, WorkerOptions};
+use operations::{
+    Attempt, AttemptContent, AttemptedRow, Replay, RuleSettings, SampleRow, WorkerOptions,
+};
 use removal_evidence::RemovalEvidence;
 
 /// The next offset to read in each partition. An offset covers all records before it.
@@ -293,10 +295,16 @@ pub trait SinkContext: Send + Sync {
     /// Adds a request to the task's latest attempts.
     fn note_attempt(&self, _attempt: Attempt) {}
 
-    /// Like [`Self::note_attempt`], with the content of the request.
+    /// Like [`Self::note_attempt`], with the rows of the request.
     #[doc(hidden)]
-    fn note_attempt_of(&self, attempt: Attempt, _content: AttemptContent) {
+    fn note_attempt_of(&self, attempt: Attempt, _rows: Vec<AttemptedRow>) {
         self.note_attempt(attempt);
+    }
+
+    /// Like [`Self::note_attempt`], with the whole content of the request.
+    #[doc(hidden)]
+    fn note_attempt_with(&self, attempt: Attempt, content: AttemptContent) {
+        self.note_attempt_of(attempt, content.rows);
     }
 
     /// Returns the task's configuration with its secret references resolved again, for a connection

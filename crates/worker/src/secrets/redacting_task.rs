@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use highwater_connector::definitions::Definitions;
-use highwater_connector::internal::AttemptContent;
+use highwater_connector::internal::{AttemptContent, AttemptedRow};
 use highwater_connector::{
     Attempt, Begin, Config, ConnectorError, Fact, Hold, Hw, LogRecord, Position, Receipt,
     RemovalEvidence, SideTopics, SinkContext, SinkFailure, SinkOffsets, SinkProgress, SinkRecord,
@@ -206,11 +206,15 @@ impl SinkContext for Redacting<Arc<dyn SinkContext>> {
     }
 
     fn note_attempt(&self, attempt: Attempt) {
-        self.note_attempt_of(attempt, AttemptContent::default());
+        self.note_attempt_with(attempt, AttemptContent::default());
     }
 
-    fn note_attempt_of(&self, attempt: Attempt, content: AttemptContent) {
-        self.inner.note_attempt_of(self.redactor.attempt(attempt), content);
+    fn note_attempt_of(&self, attempt: Attempt, rows: Vec<AttemptedRow>) {
+        self.note_attempt_with(attempt, AttemptContent { rows, ..AttemptContent::default() });
+    }
+
+    fn note_attempt_with(&self, attempt: Attempt, content: AttemptContent) {
+        self.inner.note_attempt_with(self.redactor.attempt(attempt), content);
     }
 
     async fn current_config(&self) -> Option<Config> {

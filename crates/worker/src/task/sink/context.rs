@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use async_trait::async_trait;
 use highwater_connector::definitions::Definitions;
-use highwater_connector::internal::AttemptContent;
+use highwater_connector::internal::{AttemptContent, AttemptedRow};
 use highwater_connector::internal::{RebuildEdit, RebuildLedger, RebuildStore, SourceReads};
 use highwater_connector::{
     Attempt, Config, ConnectorError, ErrorKind, LogRecord, Receipt, RemovalEvidence,
@@ -188,10 +188,14 @@ impl SinkContext for WorkerSinkContext {
     }
 
     fn note_attempt(&self, attempt: Attempt) {
-        self.note_attempt_of(attempt, AttemptContent::default());
+        self.note_attempt_with(attempt, AttemptContent::default());
     }
 
-    fn note_attempt_of(&self, attempt: Attempt, content: AttemptContent) {
+    fn note_attempt_of(&self, attempt: Attempt, rows: Vec<AttemptedRow>) {
+        self.note_attempt_with(attempt, AttemptContent { rows, ..AttemptContent::default() });
+    }
+
+    fn note_attempt_with(&self, attempt: Attempt, content: AttemptContent) {
         self.meter.attempts.lock().add(attempt, content);
     }
 
