@@ -1,4 +1,8 @@
-//! Runs the calls of a file on threads that may block, and deletes a damaged file.
+//! Gives an async task access to its local file of rows, whose calls block.
+//!
+//! Each call moves the file to a blocking thread and back. A failed call drops the file, and with
+//! it all uncommitted changes. If the file is damaged, it is also deleted, so that the next start
+//! of the task rebuilds it from the source.
 
 use std::path::PathBuf;
 
@@ -11,15 +15,17 @@ use crate::Result;
 
 /// A task's file. After an error it is closed, and every further call fails.
 pub(crate) struct FileHandle {
-    /// `None` during a call, whose thread owns the file.
+    /// `None` during a call, whose thread owns the file, and after a failed or cancelled call.
     file: Option<RowFile>,
     path: PathBuf,
     errors: ErrorCodes,
 }
 
 impl FileHandle {
-    /// Opens the file with its catalog. If the file is damaged, or `restore` rejects the catalog, the
-    /// file is replaced by an empty one.
+    /// Opens the file, and returns it with its catalog: the entry that describes the other entries.
+    ///
+    /// `restore` parses the catalog's JSON, and gets `None` for an empty file. If it reports
+    /// damage, or the file is damaged, the file is replaced by an empty one.
     pub(crate) async fn open<T: Send + 'static>(
         path: PathBuf,
         restore: impl Fn(Option<&str>) -> FileResult<T> + Clone + Send + 'static,
@@ -80,6 +86,7 @@ impl FileHandle {
         self.with_file(move |file| work(&mut file.entries()?)).await
     }
 
+    /// Returns the task's error for a failed call. Deletes the file if it is damaged.
     async fn fail(&self, error: FileError) -> highwater_connector::ConnectorError {
         let cause = match error {
             FileError::Stopped(error) => return error,

@@ -1,4 +1,8 @@
-//! The disposable file: one ordered map, which changes in transactions. All calls block.
+//! The local file with the source rows from which a sink builds its documents. All calls block.
+//!
+//! It is a `redb` database with one ordered map. The *catalog* is the entry that describes the
+//! others, and has the checkpoint. The file is disposable: a damaged one is deleted, and filled
+//! again from snapshots.
 //!
 //! `entries` divides the map into areas, and `handle` moves the calls off the runtime's threads.
 
@@ -28,6 +32,7 @@ const CACHE_BYTES: usize = 48 << 20;
 const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 const LOCK_PAUSE: Duration = Duration::from_millis(5);
 
+/// The number of entries that a scrub copies between two reports of progress.
 const ENTRIES_PER_STEP: usize = 10_000;
 
 pub(crate) type FileResult<T> = Result<T, FileError>;
@@ -42,6 +47,7 @@ pub(crate) enum FileError {
     Stopped(ConnectorError),
 }
 
+/// Only the errors of the disk and of the lock leave the file in place. All others count as damage.
 impl<E: Into<redb::Error>> From<E> for FileError {
     fn from(error: E) -> Self {
         match error.into() {
@@ -74,11 +80,12 @@ impl RowFile {
             create_private_folder(folder)?;
         }
         let database = open_database(&path)?;
+        // A crash during a scrub leaves its copy behind.
         remove_if_present(&copy_path(&path))?;
         Ok(Self { transaction: None, database, path, reporter })
     }
 
-    /// Returns the map, as the open transaction has it.
+    /// Returns the map with all uncommitted changes. Begins a transaction if none is open.
     pub(crate) fn entries(&mut self) -> FileResult<Entries<'_>> {
         let transaction = self.take_transaction()?;
         let map = self.transaction.insert(transaction).open_table(MAP)?;
@@ -92,8 +99,8 @@ impl RowFile {
         }
     }
 
-    /// Commits all changes together with the catalog. A crash undoes the commits since the last one with
-    /// [`Durability::Immediate`].
+    /// Commits all changes together with the catalog. A crash undoes the commits since the last one
+    /// with [`Durability::Immediate`].
     pub(crate) fn commit(&mut self, catalog: &str, durability: Durability) -> FileResult<()> {
         self.entries()?.put(Area::Catalog, "", catalog)?;
         let mut transaction = self.take_transaction()?;
@@ -102,6 +109,7 @@ impl RowFile {
     }
 
     /// Replaces the file with a copy of its committed entries, because free pages keep old values.
+    /// Call it only directly after a commit.
     pub(crate) fn scrub(&mut self) -> FileResult<()> {
         let path = copy_path(&self.path);
         let copy = open_database(&path)?;
@@ -134,11 +142,13 @@ impl RowFile {
     }
 }
 
+/// Returns the path of the copy that [`RowFile::scrub`] writes.
 fn copy_path(path: &Path) -> PathBuf {
     path.with_extension("copy")
 }
 
-/// Creates a folder that only this user can read. In a temporary folder, another user may have come first.
+/// Creates a folder that only this user can read. In a temporary folder, another user may have come
+/// first.
 fn create_private_folder(folder: &Path) -> FileResult<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
 

@@ -1,4 +1,8 @@
 //! Compares the values of join columns, and orders keys. No I/O.
+//!
+//! A row's *join value* is one text made from its join columns. Two rows join if their join values
+//! are equal, so all spellings of a value must give the same text. Join values are stored in the
+//! local file's indexes: a change of their form needs a new `FORMAT` in the catalog.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -11,7 +15,9 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) enum Comparison {
     Exact,
+    /// Trailing zeros of a fraction are ignored.
     Number,
+    /// Case is ignored.
     Uuid,
 }
 
@@ -54,8 +60,8 @@ pub(super) struct JoinColumn {
     pub(super) comparison: Comparison,
 }
 
-/// Returns a row's join value, or `None` if one of the columns is NULL. Each part has its length, so no
-/// value is the prefix of another.
+/// Returns a row's join value, or `None` if one of the columns is NULL. Each part starts with its
+/// length, so no value is the prefix of another, and an index can be searched by prefix.
 pub(super) fn join_value(columns: &[JoinColumn], row: &Members<'_>) -> Option<String> {
     let mut value = String::new();
     for JoinColumn { name, comparison } in columns {
@@ -66,7 +72,7 @@ pub(super) fn join_value(columns: &[JoinColumn], row: &Members<'_>) -> Option<St
     Some(value)
 }
 
-/// Orders two keys of a table with these fields.
+/// Orders two keys of a table with these fields. This is the order of the rows in a nested list.
 pub(super) fn compare_keys(fields: &[Field], left: &[String], right: &[String]) -> Ordering {
     let kinds = fields.iter().filter(|field| field.is_key).map(|field| field.kind);
     let mut orders = kinds.zip(left).zip(right).map(|((kind, left), right)| match kind {
@@ -92,7 +98,8 @@ fn compare_decimals(left: &str, right: &str) -> Ordering {
     }
 }
 
-/// Returns a value that sorts like an unsigned decimal number of any length.
+/// Returns a value that sorts like an unsigned decimal number of any length: the number of digits
+/// before the point, those digits, and the fraction.
 fn magnitude(number: &str) -> (usize, &str, &str) {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     let whole = whole.trim_start_matches('0');

@@ -1,4 +1,11 @@
 //! Chooses and checks the columns by which one table refers to the key of another. No I/O.
+//!
+//! This runs when a pipeline is planned, once for each nested field of a document. The field's `by`
+//! lists the referring columns in the order of that key. If the user omits it, a foreign key
+//! decides.
+//!
+//! A *column* has the source's name, and a *field* has its name after the destination's renames.
+//! Foreign keys name columns, but `by` names fields.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +23,8 @@ pub(super) struct Join<'a> {
 }
 
 impl Join<'_> {
-    /// Returns the referring field for each field of the key. `written` may be empty.
+    /// Returns the referring field for each field of the key. `written` is the user's `by`, which
+    /// is empty if it was omitted.
     pub(super) fn columns(&self, written: &[String]) -> Result<Vec<String>, Mistake> {
         let by = if written.is_empty() { self.only_foreign_key()? } else { written.to_vec() };
         let key = self.key();
@@ -81,7 +89,8 @@ impl Join<'_> {
         Some(columns)
     }
 
-    /// Returns the fields of some referring columns, or the first column that the destination lacks.
+    /// Returns the fields of some referring columns, or the first column that the destination
+    /// lacks.
     fn fields_of<'c>(&self, columns: &[&'c str]) -> Result<Vec<String>, &'c str> {
         let names = &self.referring.field_names;
         columns.iter().map(|column| names.get(*column).cloned().ok_or(*column)).collect()
@@ -92,7 +101,7 @@ impl Join<'_> {
         let referring = &self.referring.source;
         let referred = &self.referred.source;
         match Vec::from_iter(self.foreign_keys()).as_slice() {
-            [columns] => self.fields_of(columns).map_err(|column| self.unreceived(column)),
+            [columns] => self.fields_of(columns).map_err(|column| self.missing_column(column)),
             [] => Err(Mistake::new(
                 format!("{referring} has no foreign key to the key of {referred}"),
                 format!("add by: with the column of {referring}, or exchange one and many"),
@@ -107,7 +116,7 @@ impl Join<'_> {
         }
     }
 
-    fn unreceived(&self, column: &str) -> Mistake {
+    fn missing_column(&self, column: &str) -> Mistake {
         let table = &self.referring.source;
         Mistake::new(
             format!("the destination does not receive the join column {column:.100} of {table}"),
@@ -118,7 +127,7 @@ impl Join<'_> {
     fn referring_field(&self, name: &str) -> Result<&Field, Mistake> {
         let fields = &self.referring.fields;
         fields.iter().find(|field| field.name == name).ok_or_else(|| {
-            let mut mistake = self.unreceived(name);
+            let mut mistake = self.missing_column(name);
             if let Some(renamed) = self.referring.field_names.get(name) {
                 mistake.remedy = format!("write {renamed}, because rename applies first");
             } else if let Some(near) = nearest(name, fields.iter().map(|it| it.name.as_str())) {
@@ -128,6 +137,7 @@ impl Join<'_> {
         })
     }
 
+    /// Checks that the referring field `by` can be compared with its field of the key.
     fn check_pair(&self, by: &Field, key: &Field) -> Result<(), Mistake> {
         for (table, Field { name, .. }) in [(self.referring, by), (self.referred, key)] {
             if table.masked_fields.contains(name) {

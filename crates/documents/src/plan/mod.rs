@@ -1,6 +1,11 @@
-//! Documents in a plan, and in the connector of any store.
+//! Adds the setting `documents` to a destination of keys and values, such as a cache or an index.
 //!
-//! `resolver` completes and checks what a pipeline file says, and `joins` chooses the columns of one join.
+//! [`Documents`] checks the setting when a pipeline is planned, and creates the task that builds
+//! the documents. The *outline* is the parsed setting. It has *roots*, which are tables with one
+//! document for each row, and the tables that are nested in them.
+//!
+//! `resolver` completes and checks what a pipeline file says, and `joins` chooses the columns of
+//! one join.
 
 mod joins;
 mod resolver;
@@ -24,7 +29,7 @@ use crate::{Folder, KEY, SETTING, read_outline, task};
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Documents;
 
-/// A cause, and what to do about it.
+/// An error in the user's outline, and its remedy.
 struct Mistake {
     what: String,
     remedy: String,
@@ -74,6 +79,8 @@ impl DocumentLayer for Documents {
             operator.warn(&safe(warning));
         }
 
+        // The rest of the plan describes the target. It has no copy of a table that is only nested,
+        // and each root has its nested fields.
         tables.retain(|table| !resolved.outline.is_only_nested(&table.source));
         for table in tables {
             table.fields.extend(resolved.fields.remove(&table.source).unwrap_or_default());

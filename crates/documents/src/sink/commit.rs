@@ -1,8 +1,13 @@
 //! The steps of a commit, whose order makes it safe.
 //!
-//! The *file* has the rows of the joined tables. The *target* has their documents, in one *copy* for each root
-//! table. A *link* is an entry of an index on join columns, and a *mark* names a document that must be sent.
-//! `rows` is always the file's state: its tables and their checkpoint.
+//! The *file* has the rows of the joined tables. The *target* has their documents, in one *copy*
+//! for each root table. A *link* is an entry of an index on join columns, and a *mark* names a
+//! document that must be sent. `rows` is always the file's state: its tables and their checkpoint.
+//! An *output* is a table with documents of its own. It is *ready* if the file has all rows that
+//! they need, and otherwise *held*.
+//!
+//! The target stores a *counter*, by which a starting task tells whether the file has a mark for
+//! each document that the target may lack.
 //!
 //! 1. The file durably stores rows, links, marks and the checkpoint, and reserves two counters.
 //! 2. The target receives the first counter. A file that is restored from before step 1 lacks the marks of
@@ -27,10 +32,12 @@ use crate::file::Area;
 use crate::join::{Binder, Join, Obstacle};
 
 impl<S: KeyedStore> Session<S> {
+    /// Commits the rows that `highwater_table_sink::keyed` has written, with its `state`, and sends
+    /// their documents.
     pub(super) async fn commit(&mut self, state: &str) -> Result<()> {
         let rows = SavedState::parse(state).map_err(|cause| S::ERRORS.interrupted(cause))?;
-        // The first call is part of the claim, before the task runs, and only keeps the state. The writer's
-        // own first commit follows at once.
+        // The first call is part of the claim, before the task runs, and only keeps the state.
+        // `keyed` commits again as soon as the task runs.
         let Some(earlier) = self.committed.replace(rows.clone()) else {
             self.catalog.state = Some(state.to_owned());
             return Ok(());
@@ -44,6 +51,7 @@ impl<S: KeyedStore> Session<S> {
         self.catalog.state = Some(state.to_owned());
         self.catalog.needs_scrub |= has_lost_columns(&earlier, &rows);
 
+        // Step 1.
         self.decide_outputs(&rows);
         self.forget_tables(&rows).await?;
         self.clear_stopped_tables(&rows).await?;
@@ -51,7 +59,9 @@ impl<S: KeyedStore> Session<S> {
         self.catalog.reserve_counters();
         self.save(Durability::Immediate).await?;
 
-        // A new or restored file sends nothing until it has reached the target's position. `None` is lowest.
+        // A new or restored file sends nothing until it has reached the target's position, and
+        // reports its outputs as waiting. Otherwise `catch_up` is `None`, which every position has
+        // reached.
         if progress_of(&rows) >= self.catch_up {
             self.catch_up = None;
             self.deliver(&rows).await?;
@@ -68,6 +78,7 @@ impl<S: KeyedStore> Session<S> {
         Ok(())
     }
 
+    /// Commits the file's changes together with the catalog.
     async fn save(&mut self, durability: Durability) -> Result<()> {
         let catalog = self.catalog.to_json();
         self.file_bytes = self
@@ -77,10 +88,12 @@ impl<S: KeyedStore> Session<S> {
         Ok(())
     }
 
+    /// Sorts the outputs into ready and held ones, under the names that the source has now.
     fn decide_outputs(&mut self, rows: &SavedState) {
         let outline = self.catalog.known_ids.follow(&self.outline, rows);
 
-        // A plain table that is new to the target needs no snapshot: it was created after the first copy.
+        // A table normally counts as filled only after a snapshot. A complete table that is in no
+        // join and is new to the target needs none: it was created after the first copy.
         let joined = outline.tables();
         for (name, table) in &rows.tables {
             if table.is_placed()
@@ -119,7 +132,8 @@ impl<S: KeyedStore> Session<S> {
         Ok(())
     }
 
-    /// Marks the documents of the changed rows, or indexes all rows if a join is new or has changed.
+    /// Marks the documents of the changed rows, or indexes all rows if a join is new or has
+    /// changed.
     async fn update_links(&mut self) -> Result<()> {
         for (name, join) in &self.outputs.ready {
             let stored = self.catalog.table(name);
@@ -152,11 +166,13 @@ impl<S: KeyedStore> Session<S> {
         }
         let obsolete = self.obsolete_copies(rows);
         let has_removals = !obsolete.is_empty() || !self.exposed.is_empty();
+        // Step 2 is needed only if the documents in the target will change.
         if has_resend || has_removals || self.has_marks(ready.values()).await? {
             self.commit_target(self.target.state.clone(), self.catalog.counter_before_delivery())
                 .await?;
         }
 
+        // Step 3.
         for name in obsolete {
             self.target.remove(&name).await?;
         }
@@ -170,6 +186,7 @@ impl<S: KeyedStore> Session<S> {
         let state = self.target.state_for(rows, &self.outputs);
         self.commit_target(state, self.catalog.reserved).await?;
 
+        // Step 4. A removed table is remembered only while the target still has its copy.
         self.catalog.confirmed = self.catalog.reserved;
         let copies = &self.target.copies;
         self.catalog.removed.retain(|it| copies.contains_key(it) && !rows.tables.contains_key(it));
@@ -201,7 +218,8 @@ impl<S: KeyedStore> Session<S> {
         for (name, copy) in &self.target.copies {
             let is_gone = match renamed_table(rows, copy) {
                 Some(table) => !self.outputs.held.contains_key(&table.source),
-                // A new file also lacks the tables that it has not received yet, so absence is no proof.
+                // A new file also lacks the tables that it has not received yet, so absence is no
+                // proof.
                 None => !rows.tables.contains_key(name) && self.catalog.removed.contains(name),
             };
             if is_gone || self.outputs.outline.is_only_nested(&copy.source) {
@@ -211,6 +229,7 @@ impl<S: KeyedStore> Session<S> {
         names
     }
 
+    /// Sends one root's marked documents, or all of them if its copy cannot be trusted.
     async fn deliver_output(
         &mut self,
         rows: &SavedState,
@@ -228,6 +247,7 @@ impl<S: KeyedStore> Session<S> {
             return Ok(());
         };
 
+        // A later rule is compared with this record, to find the hidden values in the copy.
         let sent = self.sent_tables(rows, &join);
         self.target.sent.insert(name.clone(), sent);
 
@@ -242,8 +262,8 @@ impl<S: KeyedStore> Session<S> {
         self.file.with_entries(move |entries| entries.clear(marks)).await
     }
 
-    /// Removes the documents without a root row, and sends all others. An outdated container, which is an
-    /// index or a range of keys, is replaced.
+    /// Removes the documents without a root row, and sends all others. An outdated container, which
+    /// is an index or a range of keys, is replaced.
     async fn resend(
         &mut self,
         root: &CopiedTable,
@@ -253,6 +273,9 @@ impl<S: KeyedStore> Session<S> {
         let copy = &output.copy;
         // Noted first, so that a container that vanishes during the writes counts as lost.
         self.target.note_instance(copy).await?;
+
+        // The guard on removals judges by the snapshot that lacked the rows. A resend without one,
+        // as after a change of the join, is judged like a migration.
         let read = self.reads.remove(&copy.name);
         let read = read
             .unwrap_or_else(|| ReplacingRead::after_migration(&self.claimant.trail, &root.source));

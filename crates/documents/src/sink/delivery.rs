@@ -1,8 +1,12 @@
 //! Sends one root table's documents from the local file to the target, a page at a time.
 //!
-//! A *mark* is the id of a root row whose document has changed. A row has one id in the file, and its document
-//! has another in the target. An *extra* document has no root row. Removing those needs the approval of the
-//! *guard on removals* ([`review`]), which keeps them if the source may only have lost or hidden their rows.
+//! A *mark* is the id of a root row whose document has changed. A row has one id in the file, and
+//! its document has another in the target. An *extra* document has no root row. Removing those
+//! needs the approval of the *guard on removals* ([`review`]), which keeps them if the source may
+//! only have lost or hidden their rows.
+//!
+//! The root's *copy* is its documents in the target. `record` is the sink's stored description of
+//! that copy, which lists the rejected documents for the status.
 
 use std::sync::Arc;
 
@@ -93,7 +97,8 @@ impl Output {
         Ok(page)
     }
 
-    /// Stores the target's id of each root row, because a hashed id cannot be turned back into a key.
+    /// Stores the target's id of each root row, because a hashed id cannot be turned back into a
+    /// key.
     fn index_target_ids(&self, entries: &mut Entries<'_>) -> FileResult<()> {
         entries.for_each_key(Area::Rows(self.join.root()), "", |entries, id| {
             self.target_id(id).map_or(Ok(()), |id| entries.add(Area::TargetIds, &id))
@@ -132,19 +137,20 @@ impl<S: KeyedStore> Delivery<'_, S> {
     pub(super) async fn remove_extra(&mut self, read: &ReplacingRead) -> Result<Option<KeptRows>> {
         // The source has deleted these rows, so the guard must not count them.
         self.send(Scope::Deleted, Space::Rows).await?;
-        self.sweep(read).await
+        self.remove_extra_if_allowed(read).await
     }
 
     /// Sends every document. `kept` is the result of [`Self::remove_extra`].
     pub(super) async fn send_all(&mut self, space: Space, kept: Option<KeptRows>) -> Result<()> {
         // Every document is sent again, so those that are still rejected are recorded again.
-        if let Some(own) = self.target.copies.get_mut(&self.output.copy.name) {
-            own.state = complete_state(kept);
-            own.rejected = RejectedRows::default();
+        if let Some(record) = self.target.copies.get_mut(&self.output.copy.name) {
+            record.state = complete_state(kept);
+            record.rejected = RejectedRows::default();
         }
         self.send(Scope::All, space).await
     }
 
+    /// Sends the documents of `scope` to `space`, which is the copy itself or its replacement.
     async fn send(&mut self, scope: Scope, space: Space) -> Result<()> {
         let mut last: Option<String> = None;
         loop {
@@ -162,7 +168,8 @@ impl<S: KeyedStore> Delivery<'_, S> {
         }
     }
 
-    /// Writes a page. A rejected document is deleted and reported, so that no reader gets an earlier one.
+    /// Writes a page. A rejected document is deleted and reported, so that no reader gets an
+    /// earlier one.
     async fn write(&mut self, page: &Page, space: Space) -> Result<()> {
         if page.writes.is_empty() {
             return Ok(());
@@ -171,38 +178,40 @@ impl<S: KeyedStore> Delivery<'_, S> {
         let rejections = self.target.store.write(copy, space, &page.writes).await?;
         *self.written += page.writes.len() as u64;
 
-        let Some(own) = self.target.copies.get_mut(&copy.name) else { return Ok(()) };
-        if !own.rejected.is_empty() {
-            page.writes.iter().for_each(|(id, _)| own.rejected.forget(id));
+        let Some(record) = self.target.copies.get_mut(&copy.name) else { return Ok(()) };
+        // This write supersedes the earlier rejections of its ids.
+        if !record.rejected.is_empty() {
+            page.writes.iter().for_each(|(id, _)| record.rejected.forget(id));
         }
         for Oversized { target_id, root_row } in &page.oversized {
             let reason = format!("its document is larger than {} MiB", MAX_DOCUMENT_BYTES >> 20);
-            own.rejected.add(target_id, key_label(&copy.fields, root_row), &reason);
+            record.rejected.add(target_id, key_label(&copy.fields, root_row), &reason);
         }
 
         let mut deletes = Vec::new();
         for rejection in rejections {
             let Some((id, document)) = page.writes.get(rejection.index) else { continue };
             if let Some(document) = document {
-                own.rejected.add(id, key_label(&copy.fields, document), &rejection.reason);
+                record.rejected.add(id, key_label(&copy.fields, document), &rejection.reason);
             }
             deletes.push(id.clone());
         }
         self.target.delete(copy, space, deletes).await
     }
 
-    /// Removes the documents without a root row, or returns the reason why they are kept.
-    async fn sweep(&mut self, read: &ReplacingRead) -> Result<Option<KeptRows>> {
+    /// Counts the extra documents, asks the guard, and deletes them in a second pass if it agrees.
+    /// Otherwise returns the reason why they are kept.
+    async fn remove_extra_if_allowed(&mut self, read: &ReplacingRead) -> Result<Option<KeptRows>> {
         if self.is_target_empty().await? {
             return Ok(None);
         }
         let output = Arc::clone(&self.output);
         self.file.with_entries(move |entries| output.index_target_ids(entries)).await?;
 
-        // The guard (`review`) needs the count first. It returns `None` if the removal is allowed.
         let mut removal = self.visit_extra_documents(ExtraDocuments::Count).await?;
-        let own = self.target.copies.get(&self.output.copy.name);
-        removal.has_known_extra_rows = own.is_some_and(|own| own.state.kept_rows().is_some());
+        let record = self.target.copies.get(&self.output.copy.name);
+        removal.has_known_extra_rows =
+            record.is_some_and(|record| record.state.kept_rows().is_some());
         let kept = review(&*self.claimant.context, read, &removal).await?;
         if kept.is_none() && removal.rows > 0 {
             self.visit_extra_documents(ExtraDocuments::Delete).await?;
@@ -217,6 +226,7 @@ impl<S: KeyedStore> Delivery<'_, S> {
         loop {
             self.claimant.reporter.step()?;
             let page = self.target.own_ids(&self.output.copy, cursor.as_deref()).await?;
+            // An empty page proves nothing unless it is the last one.
             if !page.ids.is_empty() || page.next.is_none() {
                 return Ok(page.ids.is_empty());
             }
@@ -224,7 +234,8 @@ impl<S: KeyedStore> Delivery<'_, S> {
         }
     }
 
-    /// Counts the target's documents and those without a root row, and applies `action` to the latter.
+    /// Counts the target's documents and those without a root row, and applies `action` to the
+    /// latter.
     async fn visit_extra_documents(&mut self, action: ExtraDocuments) -> Result<Removal> {
         let copy = &self.output.copy;
         let mut removal = Removal::default();

@@ -1,6 +1,7 @@
 //! The store into which `keyed` writes rows, and which sends their documents at each commit.
 //!
-//! `keyed` is `highwater_table_sink::keyed`, which applies the trail to any store of keys and values.
+//! `keyed` is `highwater_table_sink::keyed`, which applies the trail to any store of keys and
+//! values.
 //!
 //! | Term | Meaning |
 //! |---|---|
@@ -57,7 +58,7 @@ pub(crate) use self::target::followed_outline;
 use crate::key_ids::reversible_ids;
 use crate::{Folder, Result};
 
-/// The settings that decide which values the file may have.
+/// The settings that decide which values the file may have. If one changes, the file is rebuilt.
 const RULES: [&str; 5] =
     [INCLUDED_TABLES, EXCLUDED_TABLES, EXCLUDED_COLUMNS, shape::SETTING, shape::MASK_KEY];
 
@@ -92,16 +93,19 @@ struct Settings {
     folder: Folder,
 }
 
+/// The store that `keyed` sees. Its rows are in the file, and only their documents reach `target`.
 struct DocumentStore<S> {
-    /// The session has its own clone.
+    /// Used only until the claim, which gives the session its own clone.
     target: S,
     settings: Settings,
-    /// The task's identity and context, from [`Layer::attach`] until the claim moves it into the session.
+    /// The task's identity and context, from [`Layer::attach`] until the claim moves it into the
+    /// session.
     claimant: Option<Claimant>,
     /// `None` before the claim.
     session: Option<Session<S>>,
 }
 
+/// Each task starts with a clone, and must make its own claim.
 impl<S: KeyedStore> Clone for DocumentStore<S> {
     fn clone(&self) -> Self {
         let settings = self.settings.clone();
@@ -123,8 +127,10 @@ impl<S: KeyedStore> DocumentStore<S> {
 impl<S: KeyedStore> KeyedStore for DocumentStore<S> {
     const ERRORS: ErrorCodes = S::ERRORS;
     const REJECTED: &'static str = S::REJECTED;
+    // The file commits the rows and their checkpoint in one transaction.
     const IS_ATOMIC: bool = true;
 
+    /// Returns the table's address in the file. Its address in the target is chosen at a commit.
     fn locate(&self, name: &str, fields: &[Field]) -> Result<Address, String> {
         Ok(Address::new(name.to_owned(), reversible_ids(name, fields)?))
     }
@@ -151,6 +157,7 @@ impl<S: KeyedStore> KeyedStore for DocumentStore<S> {
         self.session()?.rows(&table.name, ids.to_vec()).await
     }
 
+    /// The file rejects no row. Documents that the target rejects are reported in the status.
     async fn write(
         &mut self,
         table: &Table,
@@ -171,7 +178,8 @@ impl<S: KeyedStore> KeyedStore for DocumentStore<S> {
         Ok(Opened::Ready)
     }
 
-    /// Returns false, so that `keyed` deletes each row. Those deletes keep the links correct.
+    /// Returns false, so that `keyed` deletes each row. Those deletes keep the links correct. The
+    /// next commit removes the table's copy from the target.
     async fn remove(&mut self, table: &Table) -> Result<bool> {
         let catalog = &mut self.session()?.catalog;
         catalog.table(&table.name).was_filled = false;
@@ -179,6 +187,7 @@ impl<S: KeyedStore> KeyedStore for DocumentStore<S> {
         Ok(false)
     }
 
+    // This and `has_data` ask about ownership, which only the target records.
     async fn recorded_places(&mut self) -> Result<Vec<Address>> {
         self.session()?.target.store.recorded_places().await
     }

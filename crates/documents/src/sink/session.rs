@@ -1,8 +1,12 @@
 //! The state of a task that has claimed its target and opened its local file.
 //!
-//! `highwater_table_sink::keyed` reads and writes rows in the file through this module. `commit` sends their
-//! documents to the target, which has one *copy* for each root table. The target's *stamp* has an epoch and a
-//! counter, which show whether the file and the target were last written together.
+//! `highwater_table_sink::keyed` reads and writes rows in the file through this module. `commit`
+//! sends their documents to the target, which has one *copy* for each root table. The target's
+//! *stamp* has an epoch and a counter, which show whether the file and the target were last written
+//! together.
+//!
+//! The file's *catalog* describes its tables and joins. A *root* is a table with one document for
+//! each row. A change of a row *marks* the documents that must be sent again.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -25,8 +29,9 @@ use crate::join::{Join, Obstacle, RowChange};
 
 const PAGE_IDS: usize = 2_000;
 
-/// A position in the trail: a record's timestamp and offset. The timestamp comes first, so that the records
-/// of a restored or recreated trail are later than the lost ones.
+/// A position in the trail: a record's timestamp and offset. The timestamp comes first, so that the
+/// records of a restored or recreated trail are later than the lost ones. `None` precedes every
+/// record.
 pub(super) type Progress = Option<(i64, i64)>;
 
 pub(super) fn progress_of(state: &SavedState) -> Progress {
@@ -43,19 +48,22 @@ pub(super) struct Session<S> {
     pub(super) target: Target<S>,
     /// The state of `keyed` at this task's last commit.
     pub(super) committed: Option<SavedState>,
+    /// The tables whose documents are sent or held back, as decided at the last commit.
     pub(super) outputs: Outputs,
-    /// The position that a new or restored file must reach before it sends documents, which would otherwise
-    /// be older than the target's. `None` if the file is not behind.
+    /// The position that a new or restored file must reach before it sends documents, which would
+    /// otherwise be older than the target's. `None` if the file is not behind.
     pub(super) catch_up: Progress,
     /// The snapshots whose ends may remove documents, by the names of their copies.
     pub(super) reads: HashMap<String, ReplacingRead>,
     /// The tables that the source will not read, by their names in the source.
     pub(super) uncaptured: BTreeSet<String>,
-    /// A description of the data in each stopped copy that a rule hides now, by the name of the copy.
+    /// A description of the data in each stopped copy that a rule hides now, by the name of the
+    /// copy.
     pub(super) exposed: BTreeMap<String, String>,
-    /// The same for the copies whose roots have left the destination.
+    /// Like `exposed`, for the copies whose roots the destination no longer selects.
     pub(super) departed_exposed: BTreeMap<String, String>,
-    /// Whether a write marks documents even if it leaves its row as it is.
+    /// Whether a write marks documents even if it leaves its row as it is. A repair needs this,
+    /// because the row can be right in the file while its document is wrong in the target.
     pub(super) is_repairing: bool,
     /// Whether the next commit must read the source's masks before it sends documents.
     pub(super) needs_mask_check: bool,
@@ -67,6 +75,7 @@ pub(super) struct Session<S> {
 }
 
 impl<S: KeyedStore> Session<S> {
+    /// Takes the target over from all earlier tasks, and opens the file.
     pub(super) async fn claim(
         mut store: S,
         settings: &Settings,
@@ -77,6 +86,8 @@ impl<S: KeyedStore> Session<S> {
         store.note_claimant(&claimant);
         let target = Target::claim(store, owner).await?;
 
+        // The stored rows are valid only for this trail, outline and rules. If any of them has
+        // changed, the fingerprint differs, and the file is replaced by an empty one.
         let topic_id = context.topic_id(trail).await?.unwrap_or_default();
         let fingerprint = digest(&format!("{owner}\n{topic_id}\n{}\n{rules}", outline.to_json()));
         let path = folder.file_of(connector).await.map_err(|cause| S::ERRORS.interrupted(cause))?;
@@ -119,6 +130,7 @@ impl<S: KeyedStore> Session<S> {
         let is_in_step =
             stamp.as_ref().is_some_and(|it| self.catalog.accounts_for(&it.epoch, it.counter));
         if !is_in_step {
+            // The marks do not describe this target, so all documents are sent again.
             self.catalog.begin_epoch();
             self.catch_up = progress_of(state);
         }
@@ -137,7 +149,8 @@ impl<S: KeyedStore> Session<S> {
         }
     }
 
-    /// Returns the file's state. `keyed` calls this every 5 seconds, so it also runs the periodic checks.
+    /// Returns the file's state. `keyed` calls this every 5 seconds, so it also runs the periodic
+    /// checks.
     pub(super) async fn state(&mut self) -> Result<Option<String>> {
         self.file_bytes = self.file.with_file(|file| file.bytes()).await?;
         self.target.check_state().await?;
@@ -153,6 +166,7 @@ impl<S: KeyedStore> Session<S> {
         if space == Space::Unconfirmed { Area::Unconfirmed(number) } else { Area::Rows(number) }
     }
 
+    /// Returns the JSON of each row in the file.
     pub(super) async fn rows(
         &mut self,
         table: &str,
@@ -187,6 +201,7 @@ impl<S: KeyedStore> Session<S> {
         let area = self.area(table, space);
         let table = self.catalog.table(table).number;
         let all_joins = self.catalog.tables.values().filter_map(|stored| stored.join.as_ref());
+        // The ids that a snapshot has yet to confirm are not rows, so they alter no document.
         let joins: Vec<Join> = match area {
             Area::Rows(_) => all_joins.filter(|join| join.uses(table)).cloned().collect(),
             _ => Vec::new(),
@@ -211,18 +226,20 @@ impl<S: KeyedStore> Session<S> {
             .await
     }
 
-    /// Notes that a snapshot of `table` has ended with the record `mark`.
-    pub(super) fn note_read(&mut self, table: &CopiedTable, mark: &LogRecord) {
+    /// Notes that a snapshot of `table` has ended with the record `end`. If the table is a root,
+    /// all its documents are sent again.
+    pub(super) fn note_read(&mut self, table: &CopiedTable, end: &LogRecord) {
         let stored = self.catalog.table(&table.copy.name);
         let is_reread = std::mem::replace(&mut stored.was_filled, true);
         let has_replaced_values = stored.clear_columns.end_snapshot();
         stored.needs_resend = true;
-        // The read may have replaced values that the source masks now, and free pages still have them.
-        // A read that only repairs an unlogged cascade is not itself a reason to rewrite the file.
+        // The snapshot may have replaced values that the source masks now. The file's free pages
+        // keep them until a scrub rewrites it. A snapshot that only repairs an unlogged cascade is
+        // not itself a reason for that.
         self.catalog.needs_scrub |= has_replaced_values
             || (is_reread && table.state.defect() != Some(Defect::UnloggedCascade));
         self.needs_mask_check = true;
-        self.reads.insert(table.copy.name.clone(), ReplacingRead::of_mark(mark));
+        self.reads.insert(table.copy.name.clone(), ReplacingRead::of_mark(end));
         self.uncaptured.remove(&table.source);
     }
 

@@ -1,8 +1,9 @@
 //! The state that the sink stores in the target, which is the user's cache or search server.
 //!
-//! It has the format of `highwater_table_sink::keyed`, so that `verify` and the plan read it as usual. It lists
-//! the target's *copies*, of which each has the documents of one root table. It also has a [`Stamp`], whose
-//! epoch and counter show whether the local file and the target were last written together.
+//! It has the format of `highwater_table_sink::keyed`, so that `verify` and the plan read it as
+//! usual. It lists the target's *copies*, of which each has the documents of one root table. It
+//! also has a [`Stamp`], whose epoch and counter show whether the local file and the target were
+//! last written together.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +26,8 @@ use crate::join::KnownIds;
 pub(super) struct Stamp {
     pub(super) epoch: String,
     pub(super) counter: u64,
-    /// The checkpoint's offset as the task wrote it. Another one shows that an operator has moved it.
+    /// The checkpoint's offset as the task wrote it. If the checkpoint has a different offset, an
+    /// operator has moved it.
     pub(super) next_offset: Option<i64>,
     /// Kept here too, so that a new file still follows a renamed table.
     pub(super) known_ids: KnownIds,
@@ -49,7 +51,8 @@ pub(crate) fn followed_outline(state: &str) -> Option<DocumentOutline> {
     DocumentOutline::parse(&Stamp::of(&SavedState::parse(state).ok()?)?.outline).ok()
 }
 
-/// Returns the state of a copy that is complete, except for the extra rows that the guard on removals has kept.
+/// Returns the state of a copy that is complete, except for the extra rows that the guard on
+/// removals has kept.
 pub(super) fn complete_state(kept: Option<KeptRows>) -> CopyState {
     let mut state = CopyState::default();
     state.apply(CopyEvent::SnapshotBegan);
@@ -63,40 +66,44 @@ pub(super) struct Target<S> {
     /// The state that was last committed.
     pub(super) state: SavedState,
     /// The stored JSON of `state`. `None` if the target has none yet.
-    text: Option<String>,
+    state_json: Option<String>,
     /// The copies that exist in the store, by their names. Each has a [`complete_state`].
     pub(super) copies: BTreeMap<String, CopiedTable>,
     /// The copies that this task has opened.
     pub(super) opened: BTreeSet<String>,
     /// The tables in the documents of each copy, as they were when it last received any.
     pub(super) sent: BTreeMap<String, Vec<SentTable>>,
-    /// The hidden data because of which a stopped root has lost its documents, by its name in the source.
+    /// The stopped roots whose documents were deleted because they had values that a rule hides
+    /// now. Maps the root's name in the source to a description of those values, for the status.
     pub(super) withdrawn: BTreeMap<String, String>,
 }
 
 impl<S: KeyedStore> Target<S> {
+    /// Takes the store over from all earlier tasks, and reads its state.
     pub(super) async fn claim(mut store: S, owner: &str) -> Result<Self> {
         store.claim().await?;
-        let text = store.state().await?;
-        let state = match text.as_deref().map(SavedState::parse) {
+        let state_json = store.state().await?;
+        let state = match state_json.as_deref().map(SavedState::parse) {
             None => SavedState::new(owner),
             Some(Ok(state)) if state.owner == owner => state,
-            // The next attempt reports the cause before it claims.
+            // The state is unreadable, or another sink's. After the restart, `keyed` reports which
+            // before it claims.
             Some(_) => return Err(S::ERRORS.interrupted("another sink has taken the target")),
         };
 
+        // This undoes `state_for`, which adds the file's tables and defects to the stored state.
         let mut copies = state.tables.clone();
         copies.retain(|_, copy| copy.is_placed());
         for copy in copies.values_mut() {
             copy.state = complete_state(copy.state.kept_rows().cloned());
         }
         let Stamp { sent, withdrawn, .. } = Stamp::of(&state).unwrap_or_default();
-        Ok(Self { store, state, text, copies, opened: BTreeSet::new(), sent, withdrawn })
+        Ok(Self { store, state, state_json, copies, opened: BTreeSet::new(), sent, withdrawn })
     }
 
     /// Fails if the target has lost its state, or has returned to an earlier one.
     pub(super) async fn check_state(&mut self) -> Result<()> {
-        if self.store.state().await? == self.text {
+        if self.store.state().await? == self.state_json {
             return Ok(());
         }
         let what = "the target has lost or changed the sink's state, so the task starts again";
@@ -106,16 +113,18 @@ impl<S: KeyedStore> Target<S> {
     /// Returns the state in which the target has all ready documents of the file's state `rows`.
     pub(super) fn state_for(&self, rows: &SavedState, outputs: &Outputs) -> SavedState {
         let mut state = rows.clone();
-        // A table without an instance has no copy in the target. This remains so for a nested table.
+        // An instance means that a table has a copy. Those in `rows` refer to the file, so they are
+        // removed. A table that is only nested remains without one.
         state.tables.values_mut().for_each(|table| table.instance = None);
 
-        // A copy has the target's own record, with the stop and the defect of its table in the file.
+        // A copy has the target's own record, with the stop and the defect of its table in the
+        // file.
         for (name, copy) in &self.copies {
             let mut table = copy.clone();
-            if let Some(own) = rows.tables.get(name) {
-                table.stop.clone_from(&own.stop);
-                if !own.state.is_complete() {
-                    table.state = own.state.clone();
+            if let Some(in_file) = rows.tables.get(name) {
+                table.stop.clone_from(&in_file.stop);
+                if !in_file.state.is_complete() {
+                    table.state = in_file.state.clone();
                 }
             }
             state.tables.insert(name.clone(), table);
@@ -150,9 +159,9 @@ impl<S: KeyedStore> Target<S> {
         };
         state.layer = serde_json::to_value(stamp).ok();
 
-        let text = state.to_json();
-        self.store.commit(&text).await?;
-        self.text = Some(text);
+        let state_json = state.to_json();
+        self.store.commit(&state_json).await?;
+        self.state_json = Some(state_json);
         self.state = state;
         Ok(())
     }

@@ -1,7 +1,11 @@
-//! The receiver and its topic of keys, as one store.
+//! Presents a webhook's receiver as a store of keys and values, to which the sink writes documents.
 //!
-//! An id is recorded before its document is sent, and forgotten after its delete is confirmed. So the topic
-//! has the id of every document that the receiver has from this sink, after any crash.
+//! A receiver can neither list its documents nor keep the sink's state, so a compacted topic, the
+//! *key log*, has both the ids and the state. A task *claims* that topic, after which earlier tasks
+//! can no longer write to it.
+//!
+//! An id is recorded before its document is sent, and forgotten after its delete is confirmed. So
+//! the topic has the id of every document that the receiver has from this sink, after any crash.
 
 use std::sync::Arc;
 
@@ -21,11 +25,12 @@ use crate::key_ids::reversible_ids;
 
 const PAGE_IDS: usize = 2_000;
 
-/// A webhook that receives documents. It cannot return them, so it works only behind the local file.
+/// A webhook that receives documents. It cannot return them, so it works only behind the local
+/// file.
 pub struct WebhookStore {
     connector: String,
     pub(super) settings: DocumentSettings,
-    /// `None` in a command, which has no access to the log.
+    /// `None` in a command, which cannot reach the server's topics.
     pub(super) server: Option<Host>,
     claimant: Option<Claimant>,
     /// `None` before the claim.
@@ -34,6 +39,7 @@ pub struct WebhookStore {
     sender: Option<DocumentSender>,
 }
 
+/// Each task starts with a clone, and must make its own claim.
 impl Clone for WebhookStore {
     fn clone(&self) -> Self {
         Self { server: self.server.clone(), ..Self::new(&self.connector, self.settings.clone()) }
@@ -78,6 +84,7 @@ impl WebhookStore {
 
         let Claimant { trail, context, reporter, .. } =
             self.claimant.clone().ok_or_else(unclaimed)?;
+        // A sender is unusable after a failure, so it is put back only after a success.
         let mut sender = match self.sender.take() {
             Some(sender) => sender,
             None => DocumentSender::new(&self.settings, &trail, context, self.check_url()?)?,
@@ -133,10 +140,13 @@ impl KeyedStore for WebhookStore {
     ) -> Result<Vec<Rejection>> {
         let puts = writes.iter().filter(|(_, document)| document.is_some());
         let puts: Vec<&str> = puts.map(|(id, _)| id.as_str()).collect();
+        // This fails after a later claim even without a new id, so a replaced task sends no further
+        // page.
         self.log()?.add(&table.name, puts).await.map_err(interrupted)?;
 
         let rejections = self.send(table, writes).await?;
 
+        // After a rejected delete, the receiver may still have the document, so its id stays.
         let mut deleted = Vec::new();
         for (index, (id, document)) in writes.iter().enumerate() {
             if document.is_none() && rejections.iter().all(|it| it.index != index) {
