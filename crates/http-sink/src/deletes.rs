@@ -1,4 +1,5 @@
-//! Decides where a deleted row is sent, and whether its request could delete a whole collection. No I/O.
+//! Decides where a deleted row is sent, and whether its request could delete a whole collection.
+//! No I/O.
 
 use highwater_connector::{Config, Problem};
 use reqwest::Url;
@@ -33,7 +34,7 @@ impl DeleteTarget {
         })
     }
 
-    /// Returns a setting that gives deletes their own URL.
+    /// Returns the name of a setting that gives deletes their own URL, if one is set.
     pub(crate) fn setting(&self) -> Option<&'static str> {
         match (&self.url, &self.path) {
             (Some(_), _) => Some(DELETE_URL),
@@ -66,11 +67,13 @@ fn delete_url(text: &str, base: &Url, allowed: &AllowedUrls) -> Result<Url, Stri
     Ok(with_login)
 }
 
-/// Returns true if a deleted row becomes a DELETE of a URL without its key, although no setting names that
-/// method. Many services then delete every row. `setting` returns an empty text for a missing key.
+/// Returns true if a deleted row becomes a DELETE of a URL without its key, although no setting
+/// names that method. Many services then delete every row. `setting` returns an empty text for a
+/// missing key.
 pub fn deletes_collection<'a>(setting: impl Fn(&str) -> &'a str) -> bool {
     let method = setting(DELETE_METHOD).trim();
     let is_automatic = method.is_empty() || method.eq_ignore_ascii_case("auto");
+    // The automatic method is DELETE only if a request stands for one row.
     let is_per_row = setting(BODY).trim().eq_ignore_ascii_case("row") || has_key(setting(PATH));
     let path = match setting(DELETE_PATH).trim() {
         "" => setting(PATH),

@@ -1,10 +1,15 @@
 //! Builds the requests of an outbox's events. No I/O.
 //!
-//! An application publishes an event by inserting a row into its outbox table, or by writing a logical
-//! decoding message. The aggregate is the entity that the event is about, and its events stay in order.
+//! An application publishes an event by inserting a row into its outbox table, or by writing a
+//! logical decoding message. The aggregate is the entity that the event is about, and its events
+//! stay in order.
 //!
-//! A request has one payload as its body, and the event's attributes as headers. In a batch, each event
-//! is an object with the attributes and the payload.
+//! A request has one payload as its body, and the event's attributes as headers. In a batch, each
+//! event is an object with the attributes and the payload.
+//!
+//! A `Message` is one entry of the webhook's queue, and a `TrailMessage` is a logical decoding
+//! message. `Aliases` has a table version's description and its former names, so that rules still
+//! match after a rename.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
@@ -44,7 +49,8 @@ fn attributes(event: &OutboxEvent) -> [Attribute<'_>; 4] {
     .map(|(header, member, value)| Attribute { header, member, value })
 }
 
-/// Returns the headers of an event. Percent-encoding keeps a line break from starting another header.
+/// Returns the headers of an event. Percent-encoding keeps a line break from starting another
+/// header.
 fn headers(event: &OutboxEvent) -> Result<Vec<(&'static str, String)>, String> {
     let mut headers = vec![("highwater-operation", "outbox".to_owned())];
     for Attribute { header, member, value } in attributes(event) {
@@ -79,12 +85,13 @@ impl Encoder {
         change: &ChangeEvent<'_>,
         aliases: Option<&Aliases>,
     ) -> bool {
+        // Other tables are sent beside the outbox only if the settings list tables.
         let lists_tables = !self.settings.rules.is_empty();
         self.settings.outbox.as_ref().is_some_and(|it| it.ignores(change, aliases, lists_tables))
     }
 
-    /// Encodes a logical decoding message. Returns nothing if its prefix is not the outbox's, as when a
-    /// dead letter is replayed after the prefix has changed.
+    /// Encodes a logical decoding message. Returns nothing if its prefix is not the outbox's, as
+    /// when a dead letter is replayed after the prefix has changed.
     pub(super) fn encode_outbox_message(
         &mut self,
         record: &SinkRecord,
@@ -124,8 +131,8 @@ impl Encoder {
         self.with_event(self.message(record, "")?, outbox, &event, table).map(Some)
     }
 
-    /// Gives the messages of one change their final form. New rows of the outbox's table become events,
-    /// and its other changes are dropped. Other tables get the webhook's ordinary format.
+    /// Gives the messages of one change their final form. New rows of the outbox's table become
+    /// events, and its other changes are dropped. Other tables get the webhook's ordinary format.
     pub(super) fn finish(
         &mut self,
         messages: Vec<Message>,
@@ -133,7 +140,8 @@ impl Encoder {
         aliases: Option<&Arc<Aliases>>,
     ) -> Result<Vec<Message>, EncodeError> {
         if self.settings.outbox.is_some() && change.operation == Operation::Gap {
-            // A gap is sent as a notice, because the receiver would otherwise take it for a payload.
+            // A gap is sent as a notice, because the receiver would otherwise take it for a
+            // payload.
             let gaps = self.finish_events(messages, aliases)?.into_iter();
             return Ok(gaps.map(|gap| gap.into_notice(&self.settings.url)).collect());
         }
@@ -151,8 +159,8 @@ impl Encoder {
         }
     }
 
-    /// Reads the event from the message's record. The rules for columns and names (the shape) have been
-    /// applied to that record, but the masks have not.
+    /// Reads the event from the message's record. The rules for columns and names (the shape) have
+    /// been applied to that record, but the masks have not.
     fn finish_outbox_row(
         &self,
         message: Message,
@@ -167,24 +175,26 @@ impl Encoder {
 
         // The masks need the table's and the columns' names as the receiver sees them.
         let shape = self.schemas.shape_of(&record, &change)?;
-        let shown = shape.as_ref().map_or_else(|| Arc::clone(aliases), |it| it.aliases(aliases));
+        let shaped = shape.as_ref().map_or_else(|| Arc::clone(aliases), |it| it.aliases(aliases));
         let renamed = shape.as_ref().and_then(|shape| shape.qualified_target_name());
         let table = renamed.as_deref().or(change.qualified_table());
 
+        // The row is masked first, so that no hidden value reaches the payload or a header.
         let masks = &self.settings.masks;
-        let format = RowFormat { masks, typed_values: false, table, aliases: Some(&*shown) };
+        let format = RowFormat { masks, typed_values: false, table, aliases: Some(&*shaped) };
         let masked =
             change.envelope.after.and_then(|row| RawValue::from_string(format.write(row)).ok());
         let mut visible = change.clone();
         visible.envelope.after = masked.as_deref();
 
-        let event = outbox.event_of_row(&visible, shown.description.as_deref());
+        let event = outbox.event_of_row(&visible, shaped.description.as_deref());
         event
             .and_then(|event| self.with_event(message, outbox, &event, table))
             .map_err(|why| bad_record(&self.settings, &record, why))
     }
 
-    /// Gives a record's message the body, the route and the order of its event.
+    /// Gives a record's message the body, the route and the order of its event. `table` is `None`
+    /// for a logical decoding message. The error is a predicate whose subject is the record.
     fn with_event(
         &self,
         message: Message,
@@ -196,6 +206,7 @@ impl Encoder {
         if let Some(path) = &self.settings.path {
             // An event that names no valid topic fails only if the path has `{topic}`.
             let topic = outbox.topic(event, &message.record.from.topic).unwrap_or_default();
+            // In the path, the aggregate's id takes the place of a row's key.
             let aggregate_id = json!(event.aggregate_id).to_string();
             let key = Image(vec![("aggregate_id".into(), aggregate_id.as_str())]);
             let table = table.map(name_parts).unwrap_or_default();

@@ -1,10 +1,12 @@
 //! Applies `http.body=simple` and `message.key` to finished messages. No I/O.
 //!
-//! The first replaces a message's body. The second replaces its order key: messages with equal order
-//! keys are sent in order, and a message without one stays in order with all others.
+//! A message is one entry of the webhook's queue. `http.body=simple` replaces its body.
+//! `message.key` names the columns, such as a customer's id, that replace the primary key as its
+//! *order key*: messages with equal order keys are sent in order, and a message without one stays
+//! in order with all others.
 //!
-//! Both read the message's own record, to which the shape (the rules for a table's rows, columns and
-//! names) has been applied. So neither sees a value that a rule hides.
+//! Both read the message's own record, to which the shape (the rules for a table's rows, columns
+//! and names) has been applied. So neither sees a value that a rule hides.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -26,11 +28,14 @@ use crate::settings::{Mode, Settings};
 
 /// One table version, as the receiver sees it.
 struct EventTable {
-    /// The version's description and former names. Another `Arc` means that this entry is outdated.
+    /// The version's description and former names. The entry is rebuilt for a record that comes
+    /// with a different `Arc`, or with none.
     aliases: Option<Arc<Aliases>>,
     shape: Option<Arc<TableShape>>,
+    /// Writes the simple bodies of the table's records.
     simple: SimpleTable,
-    /// `None` for a table without a message key.
+    /// The columns of the message key. `Ok(None)` if the table has none, and an error if the
+    /// setting does not fit the table.
     order: Result<Option<OrderColumns>, MessageKeyError>,
 }
 
@@ -117,8 +122,8 @@ pub(super) fn own_gap(message: &Message) -> Option<String> {
     Some(SimpleTable::undescribed(None).write_gap(&message.id, &envelope.code?, &envelope.what?))
 }
 
-/// Returns the error for a record. If rules apply, the error carries the shaped record, so that a dead
-/// letter has no hidden value.
+/// Returns the error for a record. If rules apply, the error carries the shaped record, so that a
+/// dead letter has no hidden value.
 pub(super) fn bad_record(settings: &Settings, record: &LogRecord, why: String) -> EncodeError {
     if settings.shape.is_empty() {
         EncodeError::BadRecord(why)
@@ -134,8 +139,8 @@ impl Schemas {
         record: &LogRecord,
         change: &ChangeEvent<'_>,
     ) -> Result<Option<Arc<TableShape>>, ShapeError> {
-        let trail = self.shaper(change.server().unwrap_or(&record.from.topic));
-        let Some((shaper, lineage)) = trail else { return Ok(None) };
+        let trail = change.server().unwrap_or(&record.from.topic);
+        let Some((shaper, lineage)) = self.shaper(trail) else { return Ok(None) };
 
         // A shaped record no longer has the source's column names. Without its rows and its schema
         // change, the shaper finds the table by the version in the header.
@@ -156,7 +161,8 @@ impl EventTable {
         change: &ChangeEvent<'_>,
         aliases: Option<&Arc<Aliases>>,
     ) -> Result<Self, ShapeError> {
-        let trail = schemas.shaper(change.server().unwrap_or(&record.from.topic));
+        let trail = change.server().unwrap_or(&record.from.topic);
+        let lineage = schemas.shaper(trail).map(|(_, lineage)| lineage);
         let shape = schemas.shape_of(record, change)?;
         let renamed = shape.as_ref().and_then(|shape| shape.qualified_target_name());
         let name = renamed.as_deref().or(change.qualified_table());
@@ -169,12 +175,13 @@ impl EventTable {
         };
         let Some(aliases) = aliases else { return Ok(table) };
 
-        let shown = shape.as_ref().map_or_else(|| Arc::clone(aliases), |it| it.aliases(aliases));
-        if let Some(description) = &shown.description {
+        let shaped = shape.as_ref().map_or_else(|| Arc::clone(aliases), |it| it.aliases(aliases));
+        if let Some(description) = &shaped.description {
             let unmasked = SimpleTable::new(name.unwrap_or_default(), description);
-            table.simple = unmasked.with_masks(&settings.masks, name, &shown);
+            table.simple = unmasked.with_masks(&settings.masks, name, &shaped);
         }
-        if let Some(((_, lineage), source)) = trail.zip(aliases.description.as_deref()) {
+        // The lineage has all versions of the tables in the source.
+        if let Some((lineage, source)) = lineage.zip(aliases.description.as_deref()) {
             let shape = shape.as_deref();
             table.order =
                 settings.message_keys.order_columns(lineage, source, shape, &table.simple);
@@ -198,9 +205,10 @@ impl EventTable {
             return None;
         }
 
-        // In a copy, a row can take the primary key of an earlier row with another message key. The delete or
-        // key change that frees the primary key therefore gets no order key, and so stays in order with
-        // all messages. A key change arrives here without one.
+        // If the receiver keeps a copy, a row can take the primary key of an earlier row with
+        // another message key. The delete or key change that frees the primary key therefore gets
+        // no order key, and so stays in order with all messages. A key change arrives here without
+        // one.
         let may_free_key = change.operation == Operation::Delete || by_primary_key.is_none();
         match &self.order {
             Ok(None) => by_primary_key,
@@ -226,6 +234,7 @@ impl EventTable {
             return Err("has the values of a converter, which the format simple cannot read".into());
         }
 
+        // A migration is shown with the receiver's name of the table, and with the masks applied.
         let mut schema_change = None;
         if change.operation == Operation::Ddl {
             let renamed = self.shape.as_ref().map(|shape| shape.with_target_name(record.clone()));
