@@ -1,13 +1,15 @@
 //! The state document, and the check that a sink task still owns its sink.
 //!
-//! Each sink has one state document, in an index that all sinks share. A sink task *claims* the sink by storing
-//! a random token in it. "Task" means a sink task here. An entry of Meilisearch's queue is a *server task*.
+//! Each sink has one state document, in an index that all sinks share. A sink task *claims* the
+//! sink by storing a random token in it. "Task" means a sink task here. An entry of Meilisearch's
+//! queue is a *server task*.
 //!
 //! Meilisearch has no conditional write, so it cannot reject a change of an earlier task. A task
-//! therefore reads its claim before and after it enqueues each change. If the claim is still its own
-//! afterwards, the change is in the queue, for which any later claim waits. Otherwise the change can have
-//! overwritten newer data, and the task records a *disturbance*: a new random text, which causes all tables to
-//! be read again. `late_writes` covers a task that dies before it can do so.
+//! therefore reads its claim before and after it enqueues each change. If the claim is still its
+//! own afterwards, the change is in the queue, for which any later claim waits. Otherwise the
+//! change can have overwritten newer data, and the task records a *disturbance*: a new random text,
+//! which causes all tables to be read again. `late_writes` covers a task that dies before it can do
+//! so.
 
 use highwater_connector::ConnectorError;
 use highwater_table_sink::search::{ERRORS, Method, STATE_INDEX, digest, new_token};
@@ -24,10 +26,11 @@ use crate::{MeilisearchStore, Result};
 #[derive(Clone)]
 pub(crate) struct Claim {
     token: String,
-    /// The commit that the state document must have.
+    /// The commit that the state document must have. `None` if the sink has never committed.
     commit: Option<Commit>,
     /// The uid of the last server task that was enqueued under this claim, or that preceded it.
     last_server_task: u64,
+    /// Tells the writes of this claim from those of anyone else.
     pub(crate) writes: WriteLog,
 }
 
@@ -42,13 +45,17 @@ struct Commit {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct StateDocument {
+    /// The token of the latest claim.
     token: Option<String>,
     commit: Option<Commit>,
+    /// The sink's own state, with its checkpoint.
     state: Option<String>,
+    /// How far each index has been checked for the writes of others.
     checked: CheckedTimes,
     disturbance: String,
 }
 
+/// Returns the error that restarts a task whose claim is no longer valid.
 pub(crate) fn superseded() -> ConnectorError {
     ERRORS.interrupted("another task has taken over, or the server has lost data of the sink")
 }
@@ -62,7 +69,8 @@ pub(crate) fn merge_record(id: &str, mut members: Value) -> Change {
 
 impl MeilisearchStore {
     /// Returns some members of a document in the state index, or their defaults if it is missing.
-    pub(crate) async fn record<T>(&self, id: &str, members: &str) -> Result<T>
+    /// `members` is a comma-separated list of names.
+    pub(crate) async fn read_record<T>(&self, id: &str, members: &str) -> Result<T>
     where
         T: DeserializeOwned + Default,
     {
@@ -83,7 +91,8 @@ impl MeilisearchStore {
         Ok(self.state_document("disturbance").await?.disturbance)
     }
 
-    /// Creates the state index if it is missing. A search of it shows no state and no id.
+    /// Creates the state index if it is missing. A search of it shows only the member `set`, which
+    /// names a set of unconfirmed ids, and so reveals no state and no id.
     pub(crate) async fn prepare_state_index(&self) -> Result<()> {
         let settings = json!({
             "displayedAttributes": ["set"],
@@ -104,6 +113,7 @@ impl MeilisearchStore {
         tasks::run(&self.api, merge_record(&self.state_id(), claim)).await?;
         let newest = tasks::drain(&self.api).await?;
 
+        // The commit is read only now, because the previous task may have had one in the queue.
         let StateDocument { commit, checked, .. } = self.state_document("commit,checked").await?;
         self.claim = Some(Claim {
             token,
@@ -150,6 +160,7 @@ impl MeilisearchStore {
             rejected @ Submission::Rejected(_) => return Ok(rejected),
         };
 
+        // If another task has claimed the sink meanwhile, this change may follow its writes.
         let Some(owner) = self.state_document("token").await?.token else {
             return Err(superseded());
         };
@@ -177,7 +188,7 @@ impl MeilisearchStore {
     }
 
     async fn state_document(&self, members: &str) -> Result<StateDocument> {
-        self.record(&self.state_id(), members).await
+        self.read_record(&self.state_id(), members).await
     }
 
     /// Fails unless the document has this task's token, and the last commit that this task knows.
@@ -190,7 +201,8 @@ impl MeilisearchStore {
             return Ok(());
         }
 
-        // An earlier task's commit has arrived late, so the checkpoint no longer describes the indexes.
+        // An earlier task's commit has arrived late, so the checkpoint no longer describes the
+        // indexes.
         if document.commit.as_ref().is_some_and(|commit| commit.token != claim.token) {
             self.record_disturbance().await?;
         }

@@ -1,11 +1,12 @@
 //! Creates, replaces and removes indexes.
 //!
-//! An index has no place for metadata. It belongs to a sink if it has Highwater's primary key, and the
-//! state index has a record that names the sink.
+//! An index has no place for metadata. It belongs to a sink if it has Highwater's primary key, and
+//! the state index has a record that names the sink.
 //!
-//! The sink has either *created* an index, or *adopted* one that the user created. A *replacement* is a new
-//! index that is filled and then swapped with the one that readers use. `self.apply` changes the server under
-//! this task's claim. `tasks::run` needs no claim, and serves the commands that run without a task.
+//! The sink has either *created* an index, or *adopted* one that the user created. A *replacement*
+//! is a new index that is filled and then swapped with the one that readers use. `self.apply`
+//! changes the server under this task's claim. `tasks::run` needs no claim, and serves the commands
+//! that run without a task.
 
 use highwater_table_sink::keyed::{Opened, Space};
 use highwater_table_sink::search::{
@@ -43,7 +44,7 @@ struct IndexList {
     results: Vec<Index>,
 }
 
-/// A stored format.
+/// The document about one index in the state index. A stored format.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct IndexRecord {
@@ -57,7 +58,8 @@ impl MeilisearchStore {
         self.api.get(&format!("/indexes/{name}")).await?.parse_if_found()
     }
 
-    /// Returns a text that changes whenever the documents can no longer be trusted.
+    /// Returns a text that changes whenever the documents can no longer be trusted: the index was
+    /// recreated, has another owner, or was damaged by another writer. `None` if it is missing.
     pub(crate) async fn identity(&self, name: &str) -> Result<Option<String>> {
         let Some(index) = self.index(name).await? else { return Ok(None) };
         let IndexRecord { owner, disturbance } = self.index_record(name).await?;
@@ -70,7 +72,8 @@ impl MeilisearchStore {
         self.apply(merge_record(&record_id(name), json!({ "disturbance": new_token() }))).await
     }
 
-    /// Finds out whose documents an index has.
+    /// Finds out whose documents an index has. `Nobody` means that the sink may use the index, and
+    /// `Unknown` that it has documents which no sink owns.
     pub(crate) async fn tenant(&self, index: &Index) -> Result<Tenant> {
         let name = &index.uid;
         if index.has_highwater_key() {
@@ -97,7 +100,8 @@ impl MeilisearchStore {
         Ok(())
     }
 
-    /// Returns the indexes that Highwater has written, except those whose records name another sink.
+    /// Returns the indexes that Highwater has written, except those whose records name another
+    /// sink.
     pub(crate) async fn recorded_names(&self) -> Result<Vec<String>> {
         let all: IndexList =
             self.api.get(&format!("/indexes?limit={ALL_INDEXES}")).await?.parse()?;
@@ -117,7 +121,7 @@ impl MeilisearchStore {
         Ok(read::count(&self.api, &Listing::Index(name)).await? > 0)
     }
 
-    /// Ends this sink's right to an index.
+    /// Ends this sink's right to an index, and keeps its documents.
     pub(crate) async fn disown(&self, name: &str) -> Result<()> {
         match self.owner_record(name).await? {
             Some(record) => tasks::run(&self.api, store_owner(&record.ended())).await,
@@ -125,10 +129,12 @@ impl MeilisearchStore {
         }
     }
 
-    /// Makes an index this sink's, and creates it if it is missing. Refuses one with another's documents.
+    /// Makes an index this sink's, and creates it if it is missing. Refuses one with another's
+    /// documents.
     pub(crate) async fn open_index(&mut self, name: &str) -> Result<Opened> {
         self.remove_replacement(name).await?;
         let Some(index) = self.index(name).await? else {
+            // The record comes first. After a crash, an index without one would count as adopted.
             self.apply(store_owner(&Ownership::created(&self.connector, name))).await?;
             self.apply(create_index(name)).await?;
             return Ok(Opened::Ready);
@@ -149,8 +155,8 @@ impl MeilisearchStore {
         Ok(Opened::Ready)
     }
 
-    /// Creates an empty replacement with the index's settings. Returns [`Space::Rows`] if the documents
-    /// must be rewritten in place instead.
+    /// Creates an empty replacement with the index's settings. Returns [`Space::Rows`] if the
+    /// documents must be rewritten in place instead.
     pub(crate) async fn create_replacement(&mut self, name: &str) -> Result<Space> {
         self.remove_replacement(name).await?;
         let settings = self.settings(name).await?;
@@ -166,6 +172,7 @@ impl MeilisearchStore {
         Ok(Space::Replacement)
     }
 
+    /// Swaps the filled replacement with the index `name`, and deletes the earlier documents.
     pub(crate) async fn publish_replacement(&mut self, name: &str) -> Result<()> {
         let Some(replacement) = self.replacement.take() else { return Ok(()) };
         // The user may have changed the settings while the replacement was filled.
@@ -180,8 +187,9 @@ impl MeilisearchStore {
             return Err(superseded());
         }
 
-        // An API key that is limited to some indexes cannot read the outcome of a swap. The queue is ordered,
-        // so the swap has ended once the deletion has. The index's description then shows its outcome.
+        // An API key that is limited to some indexes cannot read the outcome of a swap. The queue
+        // is ordered, so the swap has ended once the deletion has. After a swap, the replacement's
+        // name has the earlier documents, and `name` has another description.
         let replaced = self.index(name).await?;
         let swap = json!([{ "indexes": [name, replacement.uid] }]);
         self.submit(Change::new(Method::POST, "/swap-indexes".to_owned(), swap)).await?;
@@ -210,7 +218,7 @@ impl MeilisearchStore {
     }
 
     async fn index_record(&self, name: &str) -> Result<IndexRecord> {
-        self.record(&record_id(name), "owner,disturbance").await
+        self.read_record(&record_id(name), "owner,disturbance").await
     }
 
     async fn settings(&self, name: &str) -> Result<Value> {

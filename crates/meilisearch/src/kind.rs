@@ -1,4 +1,9 @@
-//! The URLs, the settings and the plan's checks.
+//! Describes the Meilisearch destination to the rest of Highwater: its URLs, its settings and its
+//! form.
+//!
+//! It also has the checks that run when a pipeline is planned, before any task exists: whether the
+//! server is usable, and whether a table's index already has documents. To *adopt* such an index is
+//! to make it the sink's, with the user's consent.
 
 use async_trait::async_trait;
 use highwater_connector::{
@@ -73,7 +78,8 @@ impl StoreKind for MeilisearchKind {
                 remedy,
             ));
         }
-        // A key that is limited to some indexes can lack the state's.
+        // An API key that is limited to some indexes may have no access to the index of the sink's
+        // state.
         store.read_state().await.map(|_| Vec::new())
     }
 
@@ -94,7 +100,8 @@ impl StoreKind for MeilisearchKind {
     }
 }
 
-/// Adapts a text to [`NAME_RULE`]. Other letters become their code points, so that names stay distinct.
+/// Adapts a text to [`NAME_RULE`]. Other letters become their code points, so that names stay
+/// distinct.
 fn allowed_name(text: &str) -> String {
     let parts = text.chars().map(|it| match it {
         'a'..='z' | 'A'..='Z' | '0'..='9' | '-' => it.to_string(),

@@ -1,4 +1,9 @@
-//! The operations of a keyed store.
+//! Implements [`KeyedStore`], through which the sink writes each table to one Meilisearch index.
+//!
+//! The methods only dispatch to the other modules. A table's `address.container` is the name of its
+//! index. A write goes to one of three *spaces*: that index, a *replacement* that is filled and
+//! then swapped with it, or the *unconfirmed* ids, which a running snapshot has not delivered yet.
+//! Those ids are in the index of the sink's state.
 
 use async_trait::async_trait;
 use highwater_destination::ErrorCodes;
@@ -20,9 +25,11 @@ pub struct MeilisearchStore {
     pub(crate) api: Api,
     pub(crate) connector: String,
     pub(crate) names: IndexNames,
+    /// The right to write. `None` until the sink task has taken over from the earlier ones.
     pub(crate) claim: Option<Claim>,
     /// The index that is being filled to replace another.
     pub(crate) replacement: Option<Index>,
+    /// The page that `list` returned last. `get` uses its offsets to fetch many documents at once.
     last_page: ListedPage,
 }
 
@@ -53,7 +60,8 @@ impl KeyedStore for MeilisearchStore {
     const REJECTED: &'static str = search::REJECTED;
     const RECORDS_OWNERS: bool = true;
     const REORDERS_ON_WRITE: bool = true;
-    // Each task rewrites the index's tables of prefixes, whatever the number of its documents.
+    // Batches are large, because the server rewrites the index's tables of prefixes for each write
+    // request, whatever the number of its documents.
     const BATCH_BYTES: usize = 12 << 20;
 
     fn locate(&self, name: &str, fields: &[Field]) -> Result<Address, String> {
@@ -110,6 +118,7 @@ impl KeyedStore for MeilisearchStore {
     }
 
     async fn instance(&mut self, table: &Table) -> Result<Option<String>> {
+        // This comes first, because damage by another writer changes the identity.
         self.note_foreign_writes(&table.address.container).await?;
         self.identity(&table.address.container).await
     }

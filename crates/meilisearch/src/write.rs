@@ -1,4 +1,8 @@
-//! Writes documents. One bad document fails its whole task, so a failed batch is split until it is found.
+//! Writes and deletes documents, and finds those that the server rejects.
+//!
+//! A *batch* is one request, given as a list of positions in `writes`. One bad document fails its
+//! whole batch, so a failed batch is halved until only that document is left. The ids of the writes
+//! are distinct, so their order does not matter.
 
 use highwater_table_sink::keyed::{Rejection, Write};
 use highwater_table_sink::search::{Batches, Body, Cause, Method};
@@ -28,14 +32,15 @@ impl MeilisearchStore {
         self.delete_documents(index, writes).await?;
 
         let (stored, mut batches) = encode(writes);
-        // If the index has just been deleted, this recreates it with the key that marks it as Highwater's.
+        // If the index has just been deleted, this recreates it with the key that marks it as
+        // Highwater's.
         let path = format!("/indexes/{index}/documents?primaryKey={PRIMARY_KEY}");
         while let Some(batch) = batches.pop() {
             let documents: Vec<_> = batch.iter().map(|at| stored[*at].as_str()).collect();
             let body = Body::Json(format!("[{}]", documents.join(",")));
             match self.attempt(Change::new(Method::POST, path.clone(), body)).await? {
                 Outcome::Failed(cause) if is_caused_by_document(&cause) => {
-                    // The server's message quotes the value.
+                    // Only the code is reported, because the server's message quotes the value.
                     batches.split(batch, &format!("the server rejects it ({})", cause.code));
                 }
                 outcome => outcome.into_result()?,
@@ -63,7 +68,8 @@ impl MeilisearchStore {
     }
 }
 
-/// Returns the text to store for each write, and the batches of those that have one.
+/// Returns the text to store for each write, and the batches of those that have one. The text is
+/// empty for a delete, and for a document that is rejected here.
 fn encode(writes: &[Write]) -> (Vec<String>, Batches) {
     let mut stored = vec![String::new(); writes.len()];
     let mut sizes = Vec::new();

@@ -1,4 +1,8 @@
 //! Writes documents with the bulk API, and checks the result of each.
+//!
+//! A *batch* is one request, given as a list of positions in `writes`. Their ids are distinct, so a
+//! part of a batch can be retried in any order. A *write alias* belongs to one task. A later task
+//! removes it, which *fences* this one.
 
 use std::time::Duration;
 
@@ -55,6 +59,7 @@ impl Item {
         match (result.status, cause.code.as_str()) {
             (_, "index_not_found_exception") => Outcome::Fenced,
             (_, "security_exception") => Outcome::Denied(cause),
+            // This has the status 400 too, but the document is not at fault.
             (_, "index_closed_exception") => Outcome::Retry(cause),
             (400, _) if matches!(self, Self::Index(_)) => Outcome::Reject(cause),
             _ => Outcome::Retry(cause),
@@ -64,6 +69,7 @@ impl Item {
 
 /// Applies writes through a write alias, and returns the rejected ones.
 pub(crate) async fn write(api: &Api, alias: &str, writes: &[Write]) -> Result<Vec<Rejection>> {
+    // Without `require_alias`, a write to a removed alias would create an index of that name.
     let path =
         format!("/{alias}/_bulk?require_alias=true&filter_path=items.*.status,items.*.error");
     let mut batches = Batches::new(writes.iter().map(size).enumerate());
@@ -84,7 +90,7 @@ pub(crate) async fn write(api: &Api, alias: &str, writes: &[Write]) -> Result<Ve
         for (item, position) in items.iter().zip(batch) {
             match item.outcome() {
                 Outcome::Done => {}
-                // The server's message quotes the value.
+                // Only the code is reported, because the server's message quotes the value.
                 Outcome::Reject(Cause { code, .. }) => {
                     batches.reject(position, format!("the index's mapping rejects it ({code})"))
                 }
@@ -114,6 +120,7 @@ fn size((id, document): &Write) -> usize {
     ACTION_BYTES + id.len() + document.as_ref().map_or(0, String::len)
 }
 
+/// Returns a request's body: a line for each action, followed by its document if it has one.
 fn lines(writes: &[Write], batch: &[usize]) -> String {
     let mut body = String::with_capacity(batch.iter().map(|at| size(&writes[*at])).sum());
     for (id, document) in batch.iter().map(|at| &writes[*at]) {

@@ -1,8 +1,10 @@
 //! The state document, and the aliases that fence an earlier task.
 //!
-//! A task writes only through aliases that have its own token, and with `require_alias`. A claim stores
-//! a new token, and then removes the sink's other write aliases. From then on the server itself rejects
-//! the earlier task's requests, however long they were delayed.
+//! Each sink has one state document with its checkpoint, in an index that all sinks share.
+//!
+//! A task writes only through aliases that have its own token, and with `require_alias`. A claim
+//! stores a new token, and then removes the sink's other write aliases. From then on the server
+//! itself rejects the earlier task's requests, however long they were delayed.
 
 use std::collections::BTreeMap;
 
@@ -29,6 +31,7 @@ pub(crate) struct Claim {
     version: Version,
 }
 
+/// The server's version of a document, on which a write can be made conditional.
 #[derive(Clone, Copy, Deserialize)]
 struct Version {
     #[serde(rename = "_seq_no")]
@@ -38,12 +41,13 @@ struct Version {
 }
 
 impl Version {
+    /// Returns the query parameters with which a write fails if the document has changed.
     fn condition(self) -> String {
         format!("if_seq_no={}&if_primary_term={}", self.sequence, self.term)
     }
 }
 
-/// A stored format.
+/// The token of the latest claim, and the state that was committed last. A stored format.
 #[derive(Serialize, Deserialize)]
 struct StateDocument {
     connector: String,
@@ -71,6 +75,7 @@ struct Acknowledgement {
     acknowledged: bool,
 }
 
+/// Returns the error that restarts a task whose claim is no longer valid.
 pub(crate) fn superseded() -> ConnectorError {
     ERRORS.interrupted("another task has taken over, or the server has lost an index of the sink")
 }
@@ -84,6 +89,7 @@ impl OpenSearchStore {
         Ok(self.stored_state().await?.and_then(|stored| stored.document.state))
     }
 
+    /// Claims the sink. Afterwards, no write of an earlier task can succeed.
     pub(crate) async fn take_over(&mut self) -> Result<()> {
         let stored = self.stored_state().await?;
         if stored.is_none() {
@@ -95,6 +101,7 @@ impl OpenSearchStore {
         let add = json!({ "add": { "index": STATE_INDEX, "alias": state_alias } });
         self.change_aliases(vec![add]).await?;
 
+        // The write fails if another task has claimed or committed since the state was read.
         let (condition, state) = match stored {
             Some(StoredState { sequence, term, document }) => {
                 (Version { sequence, term }.condition(), document.state)
@@ -104,6 +111,8 @@ impl OpenSearchStore {
         let document = StateDocument { connector: self.connector.clone(), token, state };
         let version = self.put_state(&state_alias, &condition, &document).await?;
 
+        // This follows the new token, so an earlier task that adds an alias later fails its own
+        // check.
         self.remove_write_aliases_except(&state_alias).await?;
         self.claim = Some(Claim { token: document.token, state_alias, version });
         Ok(())
@@ -139,7 +148,7 @@ impl OpenSearchStore {
         Ok(alias)
     }
 
-    /// Applies actions in one step.
+    /// Applies the actions of the `_aliases` API atomically.
     pub(crate) async fn change_aliases(&self, actions: Vec<Value>) -> Result<()> {
         if actions.is_empty() {
             return Ok(());
@@ -153,6 +162,7 @@ impl OpenSearchStore {
         Ok(())
     }
 
+    /// Returns the start of the write aliases of this sink's tasks, both present and earlier.
     fn alias_prefix(&self) -> String {
         format!("{WRITE_ALIAS}{}-", digest(&[&self.connector]))
     }

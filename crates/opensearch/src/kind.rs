@@ -1,4 +1,9 @@
-//! The URLs, the settings and the plan's checks.
+//! Describes the OpenSearch destination to the rest of Highwater: its URLs, its settings and its
+//! form.
+//!
+//! It also has the checks that run when a pipeline is planned, before any task exists: whether the
+//! server is usable, and whether a table's index already has documents. To *adopt* such an index is
+//! to make it the sink's, with the user's consent.
 
 use async_trait::async_trait;
 use base64::Engine as _;
@@ -112,7 +117,7 @@ struct About {
 #[derive(Deserialize)]
 struct Version {
     number: String,
-    /// Only OpenSearch has it.
+    /// Only OpenSearch reports this, and all its versions are supported.
     distribution: Option<String>,
 }
 
@@ -123,6 +128,7 @@ impl Version {
     }
 }
 
+/// Returns the `Authorization` header. A password without a user is an API key.
 fn authorization(access: &Access) -> Option<String> {
     let Some(user) = &access.user else {
         return access.password.as_ref().map(|key| format!("ApiKey {key}"));

@@ -1,4 +1,11 @@
-//! The operations of a keyed store.
+//! Implements [`KeyedStore`], through which the sink writes each table to one search index.
+//!
+//! A table's `address.container` is the index name that readers use. A task writes only through its
+//! own *write aliases*, which a later task removes when it claims the sink.
+//!
+//! A write goes to one of three *spaces*: the table's index, a *replacement* that is filled and
+//! then takes over its name, or the *unconfirmed* ids, which a running snapshot has not delivered
+//! yet. Those ids are in the index of the sink's state.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -21,6 +28,7 @@ pub struct OpenSearchStore {
     pub(crate) api: Api,
     pub(crate) connector: String,
     pub(crate) names: IndexNames,
+    /// The right to write. `None` until the task has taken over from the earlier ones.
     pub(crate) claim: Option<Claim>,
     /// The indexes that this task has opened, by the name that readers use.
     pub(crate) opened: HashMap<String, WritableIndex>,
@@ -65,7 +73,8 @@ impl KeyedStore for OpenSearchStore {
     const ERRORS: ErrorCodes = ERRORS;
     const REJECTED: &'static str = search::REJECTED;
     const RECORDS_OWNERS: bool = true;
-    // The server indexes nothing while the state is saved and the next batch is encoded.
+    // Batches are large, because the server is idle while the state is saved and the next batch is
+    // encoded.
     const BATCH_BYTES: usize = 12 << 20;
 
     fn locate(&self, name: &str, fields: &[Field]) -> Result<Address, String> {
@@ -82,6 +91,7 @@ impl KeyedStore for OpenSearchStore {
     }
 
     async fn commit(&mut self, state: &str) -> Result<()> {
+        // The checkpoint must not become durable before the documents that it covers.
         for alias in std::mem::take(&mut self.unflushed) {
             read::on_all_shards(&self.api, &alias, "_flush").await?;
         }
@@ -109,6 +119,7 @@ impl KeyedStore for OpenSearchStore {
         };
         let index = index.ok_or_else(|| ERRORS.interrupted(format!("index {name} is not open")))?;
 
+        // A replacement is flushed when it is published.
         if space == Space::Rows && index.has_delayed_durability {
             self.unflushed.insert(index.alias.clone());
         }
@@ -140,6 +151,7 @@ impl KeyedStore for OpenSearchStore {
     }
 
     async fn end_replacement(&mut self, table: &Table) -> Result<()> {
+        // The earlier index is about to be deleted, so the next commit could not flush it.
         if let Some(replaced) = self.opened.get(&table.address.container) {
             self.unflushed.remove(&replaced.alias);
         }
