@@ -2,7 +2,8 @@
 //!
 //! A column is *hidden* if a mask, an exclusion or a condition keeps values of it out of the copy. SQL
 //! *matches* a column with a constant if it compares or assigns them, as in `email = 'a'`, `email IN ('a')`
-//! or `CASE email WHEN 'a'`. A range such as `email >= 'a'` is no match.
+//! or `CASE email WHEN 'a'`. A range such as `email >= 'a'` is no match. A function that edits the
+//! column matches it with any text of several letters or digits, as in `replace(email, 'a@b', '')`.
 //!
 //! The SQL is not parsed. The search starts at each occurrence of the column's name, and reads the tokens
 //! around it. After the name, each symbol is a token of its own, so `<>` and `::` are two. Before the name,
@@ -50,6 +51,22 @@ const COMPARING: [&str; 23] = [
     "strpos",
     "word_similarity",
 ];
+
+/// The functions that edit a text at the places where it has another text.
+const EDITING_BY_TEXT: [&str; 6] =
+    ["replace", "split_part", "string_to_array", "string_to_table", "substring_index", "trim"];
+
+/// The functions that edit a text at the places where a regular expression matches.
+const EDITING_BY_PATTERN: [&str; 5] = [
+    "regexp_replace",
+    "regexp_split_to_array",
+    "regexp_split_to_table",
+    "regexp_substr",
+    "substring",
+];
+
+/// The usual combinations of flags for a regular expression.
+const PATTERN_FLAGS: [&str; 6] = ["'gi'", "'ig'", "'gm'", "'gn'", "'gs'", "'gx'"];
 
 /// The operators that limit a range, compute or assign to a variable. An extension can define
 /// operators, so any other one before a column counts as a match.
@@ -180,27 +197,36 @@ pub(super) fn is_value(engine: Engine, token: &str) -> bool {
     // The body of a MySQL routine can have a text in double quotes.
     let is_text = engine == Engine::MySql && token.starts_with('"');
     let has_content = match token.strip_prefix("'^") {
-        Some(pattern) => has_fixed_text(pattern),
+        Some(pattern) => fixed_length(pattern) > 0,
         None => token.contains(|letter: char| letter.is_alphanumeric() && letter != '0'),
     };
     (is_constant(token) || is_text) && has_content
 }
 
-/// Returns true if a regular expression has a letter or a digit outside its classes and counts.
-fn has_fixed_text(pattern: &str) -> bool {
+/// Counts the letters and digits of a regular expression outside its escapes, classes and counts.
+fn fixed_length(pattern: &str) -> usize {
+    let mut length = 0;
     let mut is_enclosed = false;
     let mut previous = '^';
     for letter in pattern.chars() {
         match letter {
             _ if previous == '\\' => {}
+            // MySQL refers to a group as `$1`.
+            '1'..='9' if previous == '$' => {}
             '[' | '{' => is_enclosed = true,
             ']' | '}' => is_enclosed = false,
-            _ if letter.is_alphanumeric() && !is_enclosed => return true,
+            _ if letter.is_alphanumeric() && !is_enclosed => length += 1,
             _ => {}
         }
         previous = letter;
     }
-    false
+    length
+}
+
+/// Counts the letters and digits of a text outside its escapes, such as `\n`.
+fn plain_length(text: &str) -> usize {
+    let pairs = std::iter::once(' ').chain(text.chars()).zip(text.chars());
+    pairs.filter(|(previous, letter)| *previous != '\\' && letter.is_alphanumeric()).count()
 }
 
 /// Returns the constants among `tokens`, without those that name a sequence, a size or the like.
@@ -264,7 +290,63 @@ pub(super) fn matches_with(
             && (begins_with_match(engine, after, is_hidden)
                 || ends_with_match(engine, &sql[..at], is_hidden))
     });
-    is_operand || is_compared_by_function(&code_tokens(engine, sql), column, is_hidden)
+    if is_operand {
+        return true;
+    }
+
+    let code = code_tokens(engine, sql);
+    is_compared_by_function(&code, column, is_hidden)
+        || (0..code.len()).any(|at| edits_with_value(&code[at..], column, is_hidden))
+}
+
+/// Returns true if `code` begins with a call that edits `column` with a hidden argument, as
+/// `replace(email, 'a@b', '')` does.
+fn edits_with_value(code: &[&str], column: &str, is_hidden: &dyn Fn(&str) -> bool) -> bool {
+    let takes_pattern = match code.first() {
+        Some(name) if is_one_of(&EDITING_BY_PATTERN, name) => true,
+        Some(name) if is_one_of(&EDITING_BY_TEXT, name) => false,
+        _ => return false,
+    };
+    let arguments = split_arguments(call_arguments(code));
+
+    // The first two arguments are compared. A later one is only inserted, as into a template.
+    if !arguments.iter().take(2).any(|argument| has_name(argument, column)) {
+        return false;
+    }
+    // The calls around the column, in its own argument, are searched separately.
+    arguments.iter().filter(|argument| !has_name(argument, column)).any(|argument| {
+        has_hidden_argument(argument, &|it| is_hidden(it) && !is_harmless_edit(it, takes_pattern))
+    })
+}
+
+fn has_name(tokens: &[&str], name: &str) -> bool {
+    tokens.iter().any(|token| token.trim_matches(['"', '`']).eq_ignore_ascii_case(name))
+}
+
+/// Returns true for a text that only describes a format. It has at most one letter or digit of its
+/// own, as `'-'`, `'x'` and the pattern `'[^0-9]'` have.
+fn is_harmless_edit(token: &str, is_pattern: bool) -> bool {
+    if !token.starts_with(['\'', '"']) {
+        false
+    } else if is_pattern {
+        fixed_length(token) <= 1 || is_one_of(&PATTERN_FLAGS, token)
+    } else {
+        plain_length(token) <= 1
+    }
+}
+
+/// Splits a call's tokens at its own commas, and at `FROM`, as in `trim('a' FROM email)`.
+fn split_arguments<'t, 'a>(tokens: &'t [&'a str]) -> Vec<&'t [&'a str]> {
+    let mut depth = 0_usize;
+    let arguments = tokens.split(|token| {
+        match *token {
+            "(" | "[" => depth += 1,
+            ")" | "]" => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+        depth == 0 && is_one_of(&[",", "from"], token)
+    });
+    arguments.collect()
 }
 
 /// Returns true if a function compares `column` with a hidden argument, as in `starts_with(email, 'a')`.
@@ -635,6 +717,35 @@ mod tests {
         ] {
             assert_eq!(matches_with_value(Engine::Postgres, sql, "email"), expected, "{sql}");
         }
+    }
+
+    #[test]
+    fn an_edit_is_a_match_only_if_its_constant_can_be_a_value() {
+        for (sql, expected) in [
+            ("SELECT replace(email, 'a@b', '')", true),
+            ("SELECT REPLACE((u.email)::text, 'email@b'::text, ''::text)", true),
+            ("SELECT replace(replace(email, '.', ''), 'a@b', '')", true),
+            ("SELECT replace('a@b', email, '')", true),
+            ("SELECT replace(email, '{a@b}', '')", true),
+            ("SELECT regexp_replace(email, '.+', 'a@b')", true),
+            (r"SELECT regexp_replace(email, 'a@b\.c', '', 'g')", true),
+            ("SELECT split_part(email, 'a@b', 2)", true),
+            ("SELECT TRIM(LEADING 'a@b' FROM email)", true),
+            ("SELECT replace(email, '-', '')", false),
+            ("SELECT replace(email, 'x', 'y')", false),
+            (r"SELECT replace(email, E'\r\n', ' ')", false),
+            ("SELECT split_part((email)::text, '@'::text, 2) AS host", false),
+            ("SELECT replace(regexp_replace(email, '[^0-9]', '', 'gi'), '-', '')", false),
+            (r"SELECT regexp_replace(email, '(\d{3})(\d+)', '$1-$2')", false),
+            ("SELECT substring(email FROM 2 FOR 10)", false),
+            ("SELECT replace(email ->> 'home', '-', '')", false),
+            ("SELECT replace('Dear NAME', 'NAME', email)", false),
+            ("SELECT email, replace(kind, 'old', 'new')", false),
+        ] {
+            assert_eq!(matches_with_value(Engine::Postgres, sql, "email"), expected, "{sql}");
+        }
+        let view = "select substring_index(`u`.`email`,_utf8mb4'a@b',1)";
+        assert!(matches_with_value(Engine::MySql, view, "email"));
     }
 
     #[test]

@@ -100,15 +100,39 @@ fn list_item<'a>(mut tokens: &[&'a str], position: usize) -> Vec<&'a str> {
     first_expression(tokens)
 }
 
-/// Returns the values of the `SELECT` list with which `tokens` end, if they end with one.
-fn last_select_list<'a>(tokens: &[&'a str]) -> Vec<&'a str> {
-    for start in (0..tokens.len()).rev().filter(|at| tokens[*at] == "select") {
-        let list = &tokens[start + 1..];
-        if length_until(list, |it| it != "if" && is_boundary(it)) == list.len() {
-            return without_conditions(list);
+/// Returns the values of the `SELECT` list with which `tokens` begin, without their conditions.
+fn select_list<'a>(tokens: &[&'a str]) -> Vec<&'a str> {
+    let clauses = ["from", "where", "order", "limit", "select"];
+    without_conditions(&tokens[..length_until(tokens, |it| clauses.contains(&it))])
+}
+
+/// Returns the values that an `INTO` assigns, given the tokens `before` and `after` that keyword.
+fn selected_values<'a>(before: &[&'a str], after: &[&'a str]) -> Vec<&'a str> {
+    // PL/pgSQL also accepts `SELECT INTO names values`.
+    if before.last() == Some(&"select") {
+        return select_list(after);
+    }
+
+    // `INTO` can follow any clause of its query, and a `UNION` has several lists.
+    let mut values = Vec::new();
+    for start in (0..before.len()).filter(|at| matches!(before[*at], "select" | "returning")) {
+        let query = &before[start + 1..];
+        // No semicolon ends the query of a `FOR` loop.
+        if length_until(query, |it| matches!(it, "loop" | "returning")) == query.len() {
+            values.extend(select_list(query));
         }
     }
-    Vec::new()
+    values
+}
+
+/// Returns the variables that the tokens `after` an `INTO` list. `new.email` counts as two.
+fn target_names<'a>(after: &[&'a str]) -> Vec<&'a str> {
+    let mut tokens = after.iter().copied().filter(|it| !matches!(*it, "@" | "strict"));
+    let mut names = Vec::from_iter(tokens.next());
+    while matches!(tokens.next(), Some("," | ".")) {
+        names.extend(tokens.next());
+    }
+    names
 }
 
 /// Returns the words with which `tokens` end, which are a variable's name and maybe its type.
@@ -192,8 +216,19 @@ impl<'a> Routine<'a> {
     fn has_static_value(&self) -> bool {
         let variables = self.hiding_variables();
         self.matches_hidden(&self.column.name, &variables)
-            || (0..self.tokens.len())
-                .any(|at| self.inserts_value(at, &variables) || self.matches_case(at, &variables))
+            || (0..self.tokens.len()).any(|at| {
+                self.inserts_value(at, &variables)
+                    || self.matches_case(at, &variables)
+                    || self.selects_into_column(at, &variables)
+            })
+    }
+
+    /// Returns true if the token at `at` is an `INTO` that gives the column a hidden value, as in a
+    /// trigger's `SELECT 'acme' INTO new.tenant`.
+    fn selects_into_column(&self, at: usize, variables: &BTreeSet<&str>) -> bool {
+        let (before, ["into", after @ ..]) = self.tokens.split_at(at) else { return false };
+        target_names(after).into_iter().any(|name| unquoted(name) == self.column.name)
+            && self.is_hiding(&selected_values(before, after), variables)
     }
 
     /// Returns true if the token at `at` is the column, and is matched with a `CASE` that can yield a
@@ -242,12 +277,8 @@ impl<'a> Routine<'a> {
             (before, ["=" | "default", after @ ..] | ["in", "select" | "array", after @ ..]) => {
                 (last_names(before), first_expression(after))
             }
-            // `SELECT values INTO names`.
-            (before, ["into", after @ ..]) => {
-                let names = after.iter().copied().take_while(|it| !is_boundary(it));
-                let names = names.filter(|it| ![",", "@", "."].contains(it)).collect();
-                (names, last_select_list(before))
-            }
+            // `SELECT values ... INTO names` or `RETURNING values INTO names`.
+            (before, ["into", after @ ..]) => (target_names(after), selected_values(before, after)),
             _ => (Vec::new(), Vec::new()),
         }
     }
@@ -335,6 +366,19 @@ mod tests {
             ),
             ("set @a = 'acme'; set b = @a; select 1 from notes n where n.tenant in (b)", true),
             ("select 'acme' into t; update notes set tenant = t", true),
+            ("select 'acme' from u into t; update notes set tenant = t", true),
+            ("select 1, 'acme' from u limit 1 into @s, @t; update notes set tenant = @t", true),
+            ("select 'acme' from u union select p into t; update notes set tenant = t", true),
+            ("select into strict t 'acme' from u; update notes set tenant = t", true),
+            ("delete from u returning 'acme' into t; update notes set tenant = t", true),
+            ("notes; select 'acme' from u into new.tenant", true),
+            ("select 'own' from u into t; update notes set tenant = t", false),
+            ("select a from u where s = 'paid' into t; update notes set tenant = t", false),
+            ("select 'paid'; select a from u into t; update notes set tenant = t", false),
+            ("for r in select 'paid' loop select p into t; update notes set tenant = t", false),
+            ("insert into u select 'paid' returning a into t; update notes set tenant = t", false),
+            ("t := 'acme'; select replace(tenant, t, '') from notes", true),
+            ("select replace(tenant, 'own', '') from notes", false),
             ("select 1 from notes where tenant = coalesce(p, 'acme')", true),
             ("insert into public.notes (id, tenant) values (1, 'own'), (2, 'acme')", true),
             ("insert into notes select 1, 'acme'", true),
