@@ -131,8 +131,9 @@ impl Herder {
         holds: TaskHolds,
     ) -> Result<Arc<Self>, KafkaError> {
         let deadline = Instant::now() + config.start_timeout;
+        let mut lost_offsets = Vec::new();
         loop {
-            match Self::try_start(&config, &plugins, &holds).await {
+            match Self::try_start(&config, &plugins, &holds, &mut lost_offsets).await {
                 Ok(herder) => return Ok(herder),
                 Err(error) if Instant::now() + START_RETRY >= deadline => return Err(error),
                 Err(error) => tracing::warn!(%error, "the log is not available yet"),
@@ -145,8 +146,10 @@ impl Herder {
         config: &WorkerConfig,
         plugins: &Plugins,
         holds: &TaskHolds,
+        lost_offsets: &mut Vec<String>,
     ) -> Result<Arc<Self>, KafkaError> {
-        let herder = Arc::new(Self::assemble(restore(config, plugins, holds.clone()).await?));
+        let state = restore(config, plugins, holds.clone(), lost_offsets).await?;
+        let herder = Arc::new(Self::assemble(state));
         herder.shared.services.get_or_init(|| Arc::downgrade(&herder.services));
         herder.work.update_wanted();
         if herder.shared.leads() {

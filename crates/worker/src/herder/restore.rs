@@ -24,12 +24,16 @@ use crate::telemetry::MeterRegistry;
 
 /// Reads the state topics and builds the state. Creates missing topics, but writes no records.
 ///
+/// `lost_offsets` receives the connectors whose offsets topic is missing. All attempts of one start
+/// must share it, because an attempt that fails may already have recreated the topic.
+///
 /// # Errors
 /// The log is unavailable.
 pub(crate) async fn restore(
     config: &WorkerConfig,
     plugins: &Plugins,
     holds: TaskHolds,
+    lost_offsets: &mut Vec<String>,
 ) -> Result<WorkerState, KafkaError> {
     let cluster = Cluster::new(config);
     for topic in [&config.configs_topic, &config.status_topic] {
@@ -45,17 +49,7 @@ pub(crate) async fn restore(
     let (stored_statuses, peers, status_tail) =
         read_statuses(&cluster, &config.status_topic, &active_topics, &audits, &events).await?;
 
-    // The topic is created late, because an attempt that follows a failed one cannot tell that it was lost.
-    let is_created = topics::ensure_internal(&cluster.admin, &config.offsets_topic).await?;
-    let lost_offsets: Vec<String> =
-        if is_created { configs.names().map(str::to_owned).collect() } else { Vec::new() };
-    if !lost_offsets.is_empty() {
-        let topic = &config.offsets_topic;
-        tracing::error!(
-            topic,
-            "the offsets topic did not exist, although connectors do; the connectors start over"
-        );
-    }
+    ensure_offsets_topic(&cluster, &config.offsets_topic, &configs, lost_offsets).await?;
 
     let assignment = watch::Sender::new(match config.sharing {
         Some(_) => LocalAssignment::Out,
@@ -77,7 +71,7 @@ pub(crate) async fn restore(
         services: Default::default(),
         stream_check: Default::default(),
         cleared_groups: Default::default(),
-        lost_offsets,
+        lost_offsets: lost_offsets.clone(),
         retention_probe: RetentionProbe::new(config),
         meters: MeterRegistry::default(),
         freshness: Default::default(),
@@ -108,6 +102,29 @@ pub(crate) async fn restore(
         status_log,
         statuses,
     })
+}
+
+/// Creates the offsets topic if it is missing, and then lists all connectors in `lost_offsets`.
+async fn ensure_offsets_topic(
+    cluster: &Cluster,
+    topic: &str,
+    configs: &ConfigState,
+    lost_offsets: &mut Vec<String>,
+) -> Result<(), KafkaError> {
+    // A request that fails can still have created the topic, so its result alone could hide the loss.
+    let was_missing = cluster.admin.describe_topic(topic).await?.is_none();
+    let creation = topics::ensure_internal(&cluster.admin, topic).await;
+
+    if lost_offsets.is_empty() && (was_missing || matches!(creation, Ok(true))) {
+        lost_offsets.extend(configs.names().map(str::to_owned));
+        if !lost_offsets.is_empty() {
+            tracing::error!(
+                topic,
+                "the offsets topic did not exist, although connectors do; the connectors start over"
+            );
+        }
+    }
+    creation.map(drop)
 }
 
 async fn read_configs(cluster: &Cluster, topic: &str) -> Result<(ConfigState, Replay), KafkaError> {
@@ -148,4 +165,27 @@ async fn read_statuses(
         peers.apply(&key, value.as_deref(), None);
     }
     Ok((stored_statuses, peers, tail))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::herder::test_support::{SINK, herder_on, herder_with_sink};
+    use crate::storage::TargetState;
+    use crate::test_support::sink::shelf_plugins;
+
+    #[tokio::test]
+    async fn a_lost_offsets_topic_is_still_known_to_the_next_attempt() {
+        let (log, _herder) = herder_with_sink(TargetState::Stopped).await;
+        assert!(herder_on(&log).await.shared.lost_offsets.is_empty());
+
+        let mut config = log.config.clone();
+        config.offsets_topic = "missing.offsets".to_owned();
+        let plugins = shelf_plugins();
+        let mut lost_offsets = Vec::new();
+        for attempt in 1..=2 {
+            let restored = Box::pin(restore(&config, &plugins, TaskHolds::All, &mut lost_offsets));
+            assert_eq!(restored.await.unwrap().shared.lost_offsets, [SINK], "attempt {attempt}");
+        }
+    }
 }

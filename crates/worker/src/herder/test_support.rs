@@ -20,7 +20,8 @@ pub(super) fn sink_properties() -> Properties {
 /// Restores a standalone herder from the log. All its tasks are held.
 pub(super) async fn herder_on(log: &Rig) -> Herder {
     let plugins = shelf_plugins();
-    Herder::assemble(Box::pin(restore(&log.config, &plugins, TaskHolds::All)).await.unwrap())
+    let state = Box::pin(restore(&log.config, &plugins, TaskHolds::All, &mut Vec::new())).await;
+    Herder::assemble(state.unwrap())
 }
 
 /// Starts a log and an empty herder.
