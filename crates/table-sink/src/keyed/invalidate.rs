@@ -1,12 +1,13 @@
 //! A destination that only deletes the keys of changed rows from an application's cache.
 //!
-//! Each table has a *template* for its keys, such as `order:{id}`. A change deletes the old and the new key of
-//! its row. Where rows may have changed without a record for each, a *sweep* lists and deletes all keys of the
-//! template. A table is *stopped* while its template does not fit its key.
+//! Each table has a *template* for its keys, such as `order:{id}`. A change deletes the old and the
+//! new key of its row. Where rows may have changed without a record for each, a *sweep* lists and
+//! deletes all keys of the template. A table is *stopped* while its template does not fit its key.
 //!
-//! Deleting a key again is harmless, so the offset stays in the consumer group, and no task is fenced. The
-//! only other state is the *epoch*: the id of the server that has received all deletes, with a hash of the
-//! shaping rules. The worker stores it. If the epoch differs or is missing, all tables are swept.
+//! Deleting a key again is harmless, so the offset stays in the consumer group, and no task is
+//! fenced. The only other state is the *epoch*: the id of the server that has received all deletes,
+//! with a hash of the shaping rules. The worker stores it. If the epoch differs or is missing, all
+//! tables are swept.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -40,7 +41,8 @@ use crate::status::CopyStatus;
 /// The most records in a batch, and the most keys that one request deletes.
 const BATCH_RECORDS: usize = 10_000;
 
-/// The [`Store`] of one connector. It reads original records, so the connector must reject transforms.
+/// The [`Store`] of one connector. It reads original records, so the connector must reject
+/// transforms.
 #[non_exhaustive]
 pub struct InvalidatingSink<C> {
     cache: C,
@@ -121,6 +123,7 @@ struct Outdated {
     ids: HashSet<String>,
     /// The source's names of the tables of which any key may be outdated.
     tables: HashSet<String>,
+    /// Whether any key of any table may be outdated.
     has_all_tables: bool,
 }
 
@@ -147,7 +150,8 @@ pub struct Invalidator<C> {
     reporter: Reporter,
     selection: Selection,
     descriptions: Descriptions,
-    /// The generation to which the cached descriptions belong.
+    /// The generation to which the cached descriptions belong. It changes when the source's offset
+    /// is reset or moved, after which the cache is not trusted.
     generation: Option<Generation>,
     /// The version of each table's last row, by its name in the source.
     tables: HashMap<String, CachedTable>,
@@ -155,20 +159,25 @@ pub struct Invalidator<C> {
     stops: BTreeMap<String, String>,
     /// For each prefix, the number of keys that its last sweep has left although they may be rows.
     ambiguous_keys: BTreeMap<String, usize>,
+    /// The epoch of the last sweep of all tables. The worker has `None` instead if a table has
+    /// stopped since.
     epoch: Option<String>,
+    /// Only its timer is used, to pace the checks of the epoch.
     upkeep: Upkeep,
+    /// The row changes whose keys this task has invalidated, without snapshot rows.
     rows: u64,
 }
 
 impl<C: Cache> Invalidator<C> {
+    /// Returns a table's name after the destination's renames, by which templates are chosen.
     fn copy_name(&self, source: &str) -> String {
         self.selection.copy_name(source).unwrap_or_else(|| source.to_owned())
     }
 
     /// Returns the form of a table's keys, `None` if it has no template, or the reason to stop it.
     ///
-    /// A migration does not rename the application's keys, so a table keeps the template of a former name.
-    /// Those names are taken from the descriptions in `all`.
+    /// A migration does not rename the application's keys, so a table keeps the template of a
+    /// former name. Those names are taken from the descriptions in `all`.
     fn ids_of(
         &self,
         layout: &Layout,
@@ -181,12 +190,14 @@ impl<C: Cache> Invalidator<C> {
             .chain(former_names)
             .find_map(|name| self.cache.ids(&name, &layout.fields).transpose());
         match ids.transpose() {
+            // No template can fit a table without a key, so that is the more useful reason.
             Err(_) if !layout.has_key() => Err(NO_KEY.to_owned()),
             ids => ids,
         }
     }
 
-    /// Continues with another version of a table, which stops or resumes it if its template requires that.
+    /// Continues with another version of a table, which stops or resumes it if its template
+    /// requires that.
     async fn follow_version(
         &mut self,
         description: TableDescription,
@@ -215,12 +226,15 @@ impl<C: Cache> Invalidator<C> {
         Ok(())
     }
 
-    /// Adds the keys that a record outdates. If they are unknown, it adds their table, or else all tables.
+    /// Adds the keys that a record outdates. If they are unknown, it adds their table, or else all
+    /// tables.
     async fn add_record(
         &mut self,
         entry: &Entry<EntryKind>,
         outdated: &mut Outdated,
     ) -> Result<()> {
+        // An unreadable record may have changed any row. Deleting too much is harmless, so it is no
+        // error.
         let Ok(event) = decode_entry(entry) else {
             outdated.has_all_tables = true;
             return Ok(());
@@ -288,7 +302,8 @@ impl<C: Cache> Invalidator<C> {
         Ok(AffectedKeys::Known)
     }
 
-    async fn delete(&mut self, mut outdated: Outdated) -> Result<()> {
+    /// Deletes the known keys, and then sweeps the outdated tables.
+    async fn invalidate(&mut self, mut outdated: Outdated) -> Result<()> {
         let ids = Vec::from_iter(std::mem::take(&mut outdated.ids));
         for chunk in ids.chunks(BATCH_RECORDS) {
             self.cache.delete(chunk).await?;
@@ -315,7 +330,8 @@ impl<C: Cache> Invalidator<C> {
         Ok(())
     }
 
-    /// Deletes every key that has this form.
+    /// Deletes every key that has this form. A key that may instead be another of the
+    /// application's, such as `tag:a:lock`, is only counted for a warning.
     async fn sweep(&mut self, format: &IdFormat) -> Result<()> {
         let mut cursor = None;
         let mut ambiguous = 0;
@@ -347,7 +363,7 @@ impl<C: Cache> Invalidator<C> {
             epoch.push_str(&base16ct::lower::encode_string(&Sha256::digest(rules.as_bytes())));
         }
         if self.epoch.as_ref() != Some(&epoch) {
-            self.delete(Outdated { has_all_tables: true, ..Outdated::default() }).await?;
+            self.invalidate(Outdated { has_all_tables: true, ..Outdated::default() }).await?;
             // The sweep has left a stopped table's keys, so the next task must sweep again.
             self.save_epoch(self.stops.is_empty().then(|| epoch.clone())).await?;
             self.epoch = Some(epoch);
@@ -369,7 +385,8 @@ impl<C: Cache> Invalidator<C> {
         Ok(stops)
     }
 
-    /// Ends the stops of the tables that were dropped, renamed or corrected. No row may follow to do that.
+    /// Ends the stops of the tables that were dropped, renamed or corrected. No row may follow to
+    /// do that.
     async fn review_stops(&mut self, outdated: &mut Outdated) -> Result<()> {
         let stops = self.find_stops().await?;
         for table in self.stops.keys().filter(|table| !stops.contains_key(*table)) {
@@ -445,21 +462,24 @@ impl<C: Cache> Destination for Invalidator<C> {
         let had_stops = !self.stops.is_empty();
         let mut outdated = Outdated::default();
         for entry in batch.iter() {
+            // The worker has skipped a bad record, whose table is unknown.
             outdated.has_all_tables |= entry.follows_skip;
             if entry.item == EntryKind::Record {
                 self.add_record(entry, &mut outdated).await?;
             }
         }
 
-        // This server now lacks deletes, so a later task must begin by deleting all keys.
+        // A stopped table's keys are not deleted, so a later task must begin with a full sweep.
+        // That is stored before the offset passes the records.
         if !had_stops && !self.stops.is_empty() {
             self.save_epoch(None).await?;
         }
-        // Every schema change causes a sweep.
+        // A schema change may have corrected a stopped table. Each one causes a sweep, so
+        // `needs_sweep` covers them.
         if outdated.needs_sweep() && !self.stops.is_empty() {
             self.review_stops(&mut outdated).await?;
         }
-        self.delete(outdated).await.map(|()| Written::All)
+        self.invalidate(outdated).await.map(|()| Written::All)
     }
 
     async fn commit(&mut self, _round: &Round) -> Result<()> {

@@ -1,11 +1,12 @@
 //! Reports the data of an earlier copy that no table updates any more.
 //!
-//! A table can be dropped while the sink's state or the trail is lost, or while the destination is removed.
-//! The sink does not delete its documents, because an application may have taken them over (rule R14).
+//! A table can be dropped while the sink's state or the trail is lost, or while the destination is
+//! removed. The sink does not delete its documents, because an application may have taken them over
+//! (rule R14).
 //!
-//! A place is the address of a copy, such as an index or a prefix of keys. The store records each place that
-//! a connector of this name has written. A recorded place is a leftover if it has data, and no table uses it
-//! after all tables have arrived.
+//! A place is the address of a copy, such as an index or a prefix of keys. The store records each
+//! place that a connector of this name has written. A recorded place is a leftover if it has data,
+//! and no table uses it after the sink has applied the snapshots of all tables.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -18,7 +19,8 @@ use super::writer::KeyedWriter;
 use super::{Address, KeyedStore};
 use crate::Result;
 
-/// The time between two listings of the recorded places. One listing can read every index's mapping.
+/// The time between two listings of the recorded places. One listing can read every index's
+/// mapping.
 const LISTING_INTERVAL: Duration = Duration::from_mins(1);
 
 /// One task's search for leftovers.
@@ -27,8 +29,8 @@ pub(super) struct Leftovers {
     /// The recorded places that no table has used so far. `None` until the store has listed them.
     unused: Option<Vec<Address>>,
     listed_at: Option<Instant>,
-    /// The source's tables, at a moment when it had read all of them.
-    /// Its `trail_end` is an offset after the last of those reads.
+    /// The source's tables, at a moment when it had no snapshot queued or running. Once the sink
+    /// has reached its `trail_end`, every table has *arrived*.
     reads: Option<SourceReads>,
     /// The unused places that have data, once every table has had time to take its place.
     pub(super) reported: Vec<Address>,
@@ -40,7 +42,8 @@ impl<S: KeyedStore> KeyedWriter<S> {
         let mut unused = self.places_to_review().await?;
         let mut reported = Vec::new();
         if !unused.is_empty() {
-            // This is asked first, so that `used` has the places of all tables that had arrived by then.
+            // This is asked first, so that `used` has the places of all tables that had arrived by
+            // then.
             let has_all_tables = self.has_received_all_tables().await?;
             let used = self.used_places().await?;
             unused.retain(|place| !used.iter().any(|other| other.overlaps(place)));
@@ -51,6 +54,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
                         reported.push(place);
                     }
                 }
+                // A place without data needs no further review.
                 unused = reported.clone();
             }
         }
@@ -73,7 +77,8 @@ impl<S: KeyedStore> KeyedWriter<S> {
             earlier => earlier,
         };
 
-        // The listing is repeated, because another sink can take a place over.
+        // The listing is repeated, because another sink can take a place over. Places that are new
+        // in it are this task's own, and are ignored.
         *listed_at = Some(Instant::now());
         let mut recorded = self.store.recorded_places().await?;
         if let Some(earlier) = earlier {
@@ -82,7 +87,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
         Ok(recorded)
     }
 
-    /// Returns true once the source has had no read left to do, and the sink has committed those reads.
+    /// Returns true once the source has finished all snapshots, and the sink has committed them.
     async fn has_received_all_tables(&mut self) -> Result<bool> {
         let worker = self.context.removal_evidence().and_then(|worker| worker.rebuild_store());
         if self.upkeep.leftovers.reads.is_none()
@@ -96,8 +101,8 @@ impl<S: KeyedStore> KeyedWriter<S> {
         Ok(self.upkeep.leftovers.reads.as_ref().is_some_and(|it| it.trail_end <= next_offset))
     }
 
-    /// Returns the addresses of the copies whose tables exist. After the loss of the trail, the state can
-    /// list others.
+    /// Returns the addresses of the copies whose tables exist. After the loss of the trail, the
+    /// state can list others.
     async fn used_places(&mut self) -> Result<Vec<Address>> {
         let described = self.context.table_descriptions(&schema_topic(&self.trail.topic)).await?;
         let mut existing: BTreeSet<_> = described.iter().map(|it| &it.table).collect();
@@ -110,8 +115,8 @@ impl<S: KeyedStore> KeyedWriter<S> {
         let departed = self.reporter.departed_tables();
         existing.extend(departed.iter());
 
-        // A layer, such as that of documents, stores the rows itself and writes other copies to the target.
-        // The state then has only the addresses of those rows.
+        // A layer, such as that of documents, stores the rows itself and writes other copies to the
+        // target. The state then has only the addresses of those rows.
         let copies: Vec<_> = match self.store.layer() {
             Some(layer) => layer.status().copies,
             None => self.committed.tables.values().filter(|it| it.is_placed()).cloned().collect(),

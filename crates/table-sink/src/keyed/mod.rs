@@ -1,13 +1,16 @@
-//! A whole destination for a store that can get, put, delete and list JSON documents, and save a state.
+//! A whole destination for a store that can get, put, delete and list JSON documents, and save a
+//! state.
 //!
-//! A store implements [`KeyedStore`], and [`KeyedSink`] runs it as a task. The sink turns each row into an
-//! id and a document with the values of `format: simple`. It reduces each batch to one write for each id,
-//! supplies unchanged values, follows migrations, removes vanished rows under the guard on removals,
-//! reports incomplete tables, and has them read again. [`InvalidatingSink`] only deletes keys from a
-//! [`Cache`]. `testing/examples/json-destination` is a complete example.
+//! A store implements [`KeyedStore`], and [`KeyedSink`] runs it as a task. The sink turns each row
+//! into an id and a document with the values of `format: simple`. It reduces each batch to one
+//! write for each id, supplies unchanged values, follows migrations, removes vanished rows under
+//! the guard on removals, reports incomplete tables, and has them read again. [`InvalidatingSink`]
+//! only deletes keys from a [`Cache`]. `testing/examples/json-destination` is a complete example.
 //!
 //! | Term | Meaning |
 //! |---|---|
+//! | trail | the topic in which the source writes its changes and snapshots in order |
+//! | checkpoint | the position in the trail up to which the store has all records |
 //! | copy | the documents of one source table, under the table's name after the destination's renames |
 //! | address | the container, such as an index, and the form of the ids in which a copy is stored |
 //! | state | one JSON text in the store, with the checkpoint and all that is known about each copy |
@@ -93,13 +96,15 @@ pub const WRITE_MODE: ConfigKey = ConfigKey::new(
 #[doc(hidden)]
 pub const BATCH_RECORDS: usize = 32_000;
 
-/// The [`Store`] of one connector. It reads original records, so the connector must reject transforms.
+/// The [`Store`] of one connector. It reads original records, so the connector must reject
+/// transforms.
 #[non_exhaustive]
 pub struct KeyedSink<S> {
     connector: String,
     store: S,
     selection: Selection,
     accepts_keyless_tables: bool,
+    /// The consumer group's offsets. They serve only to detect that the store has lost commits.
     group_offsets: SinkOffsets,
 }
 
@@ -121,8 +126,8 @@ impl<S: KeyedStore> KeyedSink<S> {
         Self { selection, ..self }
     }
 
-    /// Keeps the inserts of a table without a key, under their places in the trail. An update or a delete
-    /// is then a bad record. By default such a table stops.
+    /// Keeps the inserts of a table without a key, under their places in the trail. An update or a
+    /// delete is then a bad record. By default such a table stops.
     #[must_use]
     pub fn with_keyless_tables(self) -> Self {
         Self { accepts_keyless_tables: true, ..self }
@@ -139,6 +144,32 @@ impl<S: KeyedStore> KeyedSink<S> {
             ));
         }
         Ok(state)
+    }
+
+    /// Returns the position at which the task continues, and records in `state` whether the copies
+    /// may lack records because of it.
+    async fn resume_position(
+        &self,
+        context: &dyn SinkContext,
+        trail: &TopicPartition,
+        state: &mut SavedState,
+    ) -> Result<Applied> {
+        let mut applied = state.checkpoint.restore();
+        let is_topic_recreated = applied.identify_topic(context, trail).await?;
+        if is_topic_recreated {
+            state.note(None, &CopyEvent::PositionChanged);
+        }
+
+        // The consumer group is ahead of the store only if the store has lost commits. The sink
+        // then replays the trail, unless retention has deleted those records.
+        let has_rolled_back = self.group_offsets.get(trail).copied() > applied.next_offset;
+        if has_rolled_back && is_beyond_retention(context, trail, &applied).await? {
+            // A sink without a checkpoint starts from snapshots, whose ends remove the deleted
+            // rows.
+            applied = Applied { topic_id: applied.topic_id, ..Applied::default() };
+            state.note(None, &CopyEvent::Gap(Gap::NeedsSnapshot));
+        }
+        Ok(applied)
     }
 }
 
@@ -178,8 +209,8 @@ impl<S: KeyedStore> Store for KeyedSink<S> {
         let trail = one_trail(partitions, S::REJECTED)?;
         let owner = format!("{} of {trail}", self.connector);
 
-        // The owner is checked before the claim, which would fence another sink's task. The state is read
-        // again afterwards, because an earlier task can commit until then.
+        // The owner is checked before the claim, which would fence another sink's task. The state
+        // is read again afterwards, because an earlier task can commit until then.
         let mut store = self.store.clone();
         Self::own_state(store.state().await?.as_deref(), &owner)?;
         if let Some(layer) = store.layer() {
@@ -192,29 +223,20 @@ impl<S: KeyedStore> Store for KeyedSink<S> {
         }
         store.claim().await?;
         let mut state = Self::own_state(store.state().await?.as_deref(), &owner)?;
+        // A layer that has claimed returns its own state. A plain store may have one that a layer
+        // has left, if the sink has stopped using that layer.
         state.leave_layer();
 
-        let mut applied = state.checkpoint.restore();
-        // This is true if the trail's topic has been recreated, so that the stored offset means nothing.
-        if applied.identify_topic(&**context, trail).await? {
-            state.note(None, &CopyEvent::PositionChanged);
-        }
-        // The consumer group is ahead of the store only if the store has lost commits. The sink then replays
-        // the trail, unless retention has deleted those records.
-        let has_rolled_back = self.group_offsets.get(trail).copied() > applied.next_offset;
-        if has_rolled_back && is_beyond_retention(&**context, trail, &applied).await? {
-            // A sink without a checkpoint starts from snapshots, whose ends remove the deleted rows.
-            applied = Applied { topic_id: applied.topic_id, ..Applied::default() };
-            state.note(None, &CopyEvent::Gap(Gap::NeedsSnapshot));
-        }
+        let applied = self.resume_position(&**context, trail, &mut state).await?;
         state.checkpoint = (&applied).into();
+        // The selection needs to know which data it has left out, and which tables have a copy.
         let omissions = state.omissions.values().cloned().collect();
         let copies = state.tables.values().filter_map(|table| table.id.clone()).collect();
 
         let selection = self.selection.clone();
         let mut writer = KeyedWriter::new(store, state, trail, context, reporter, selection);
         writer.accepts_keyless_tables = self.accepts_keyless_tables;
-        // From now on the target is taken, even if no record arrives.
+        // This stores the owner, so that other sinks are rejected even if no record arrives.
         writer.save().await?;
 
         let mut claim = Claim::new(writer, [(trail.clone(), applied)].into());
@@ -224,6 +246,7 @@ impl<S: KeyedStore> Store for KeyedSink<S> {
     }
 }
 
+/// Returns the error that stops a sink whose topics or target it must not use.
 fn unusable(code: &'static str, what: String) -> ConnectorError {
     let remedy = "give the sink one trail, and a target that no other pipeline uses";
     ConnectorError::stop(code, ErrorKind::Configuration, what, remedy)
@@ -246,11 +269,12 @@ async fn is_beyond_retention(
     applied: &Applied,
 ) -> Result<bool> {
     let Some(last) = applied.last_record else { return Ok(false) };
+    // Time 0 finds the oldest record. An empty trail gives `None`, and counts as not truncated.
     Ok(context.record_time(trail, 0).await? > Some(last.timestamp))
 }
 
-/// Tells records from the entries that only move the checkpoint. The writer decodes them, because an
-/// event borrows from its record.
+/// Tells records from the entries that only move the checkpoint. The writer decodes them, because
+/// an event borrows from its record.
 #[non_exhaustive]
 pub struct RecordMarker;
 

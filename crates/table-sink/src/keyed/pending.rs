@@ -1,10 +1,12 @@
 //! Reduces the changes of one table to one write for each id. No I/O.
 //!
-//! A source can leave unchanged values out of an update. Such a *partial* row takes them from the pending row
-//! that it replaces, or else from the stored document at its *origin*. The origin is the row's id before all
-//! pending changes, so it differs from the present id after a change of the key.
+//! A source can leave unchanged values out of an update. Such a *partial* row takes them from the
+//! pending row that it replaces, or else from the stored document at its *origin*. The origin is
+//! the row's id before all pending changes, so it differs from the present id after a change of the
+//! key.
 //!
-//! The writer fetches the documents of all origins before it writes any row, and passes them to `finish`.
+//! The writer fetches the documents of all origins before it writes any row, and passes them to
+//! `finish`.
 
 use std::collections::HashMap;
 
@@ -18,7 +20,8 @@ pub(super) enum PendingRow {
     /// A document that lacks the members of unchanged values.
     Partial {
         document: String,
-        /// `None` if the stored values must not be used, because a pending change has replaced them.
+        /// `None` if the stored values must not be used, because a pending change has replaced
+        /// them.
         origin: Option<String>,
     },
 }
@@ -41,7 +44,9 @@ impl PendingWrites {
         self.0.insert(id, Change::Put(row));
     }
 
-    /// Returns the row of an update that lacks values. `old_id` is the row's id before it.
+    /// Returns the row of an update that lacks values. `old_id` is the row's id before it. Call
+    /// this before the update's own `delete` and `put`, which replace the pending row that it
+    /// reads.
     pub(super) fn complete_from_pending(
         &self,
         fields: &[Field],
@@ -85,7 +90,8 @@ impl PendingWrites {
     }
 
     /// Returns the writes, and an event for each row whose values were not found. Such a row is
-    /// deleted, so that no reader takes a missing value for NULL.
+    /// deleted, so that no reader takes a missing value for NULL. `stored` has the documents that
+    /// exist at [`Self::origins`], by id.
     pub(super) fn finish(
         self,
         fields: &[Field],
@@ -101,8 +107,9 @@ impl PendingWrites {
                     let earlier = origin.as_ref().and_then(|origin| stored.get(origin));
                     let whole = earlier.and_then(|it| merge(fields, &document, it, Some(NULL)));
                     if whole.is_none() {
-                        // A running snapshot has yet to read a row that is missing under its own id, and
-                        // repairs it. It may already have passed a new key, so that defect outlasts it.
+                        // If the key is unchanged, a running snapshot has yet to deliver the row,
+                        // and will repair it. Otherwise it may have passed the row already, so the
+                        // defect must outlast it.
                         events.push(match origin.as_ref() == Some(&id) {
                             true => CopyEvent::RowNotFound,
                             false => CopyEvent::Damaged(Defect::PartialRow),
@@ -117,8 +124,8 @@ impl PendingWrites {
     }
 }
 
-/// Supplies the members that `document` lacks from `earlier`, or else from `fallback`. Returns `None`
-/// unless both documents are objects.
+/// Supplies the members that `document` lacks from `earlier`, or else from `fallback`. Returns
+/// `None` unless both documents are objects.
 fn merge(
     fields: &[Field],
     document: &str,

@@ -1,12 +1,14 @@
 //! Keeps a table's documents available to readers while the source renames the table.
 //!
-//! A copy that keeps its address only changes its name. Otherwise the former copy is *retired*: it stays,
-//! without updates, until the table has been read under its new name. If another table takes the former
-//! name first, as in a rebuild that swaps two tables, its snapshot replaces those documents in place.
+//! A copy that keeps its address only changes its name. Otherwise the former copy is *retired*: it
+//! stays, without updates, until the table has been read under its new name. If another table takes
+//! the former name first, as in a rebuild that swaps two tables, its snapshot replaces those
+//! documents in place.
 //!
-//! A table is recognised under any name by its id. The state lists copies by their own names, which follow
-//! the destination's renames, and `source` is the name in the source. A *template* is the setting that
-//! chooses the address for one name. Applying `REPLACED` to a copy makes the sink request a snapshot of it.
+//! A table is recognised under any name by its id. The state lists copies by their own names, which
+//! follow the destination's renames, and `source` is the name in the source. A *template* is the
+//! setting that chooses the address for one name. Applying `REPLACED` to a copy makes the sink
+//! request a snapshot of it.
 
 use std::collections::HashMap;
 
@@ -23,8 +25,8 @@ use crate::event::Gap;
 use crate::state::{CopyEvent, CopyState};
 
 impl<S: KeyedStore> KeyedWriter<S> {
-    /// Returns the name from which a copy's address is derived. That is its former name if only that name
-    /// has a template, so that a rename does not change the application's keys.
+    /// Returns the name from which a copy's address is derived. That is its former name if only
+    /// that name has a template, so that a rename does not change the application's keys.
     pub(super) fn located_name<'a>(&'a self, name: &'a str) -> &'a str {
         match self.state.tables.get(name).and_then(|table| table.former_name.as_deref()) {
             Some(former) if self.store.has_template(former) && !self.store.has_template(name) => {
@@ -58,7 +60,8 @@ impl<S: KeyedStore> KeyedWriter<S> {
             table.state.apply(REPLACED);
         }
 
-        // The destination's renames have given this source table another copy name.
+        // A copy of the same source table can remain under another name, if the destination's
+        // renames have changed.
         self.remove_where(|it| it.source == description.table).await?;
         self.state.tables.insert(name.clone(), CopiedTable { former_name, ..table });
         Ok(())
@@ -95,17 +98,18 @@ impl<S: KeyedStore> KeyedWriter<S> {
         self.forget_layouts(&earlier_name);
         self.state.tables.remove(&earlier_name);
 
-        // Another table has taken the name, so the renamed one must be read into its own address.
+        // The documents now belong to the table that has taken the name. The renamed table keeps an
+        // entry without documents, whose defect has it read into an address of its own.
         if !table.has_id_of(&next.description) {
-            let mut displaced = CopiedTable {
+            let mut renamed = CopiedTable {
                 source: table.source.clone(),
                 id: table.id.clone(),
                 revision: table.revision,
                 ..CopiedTable::default()
             };
-            displaced.copy.name.clone_from(&earlier_name);
-            displaced.state.apply(REPLACED);
-            self.state.tables.insert(earlier_name, displaced);
+            renamed.copy.name.clone_from(&earlier_name);
+            renamed.state.apply(REPLACED);
+            self.state.tables.insert(earlier_name, renamed);
         }
 
         // The documents stay readable until a snapshot under the new name replaces them.
@@ -120,14 +124,16 @@ impl<S: KeyedStore> KeyedWriter<S> {
         source: &str,
         change: &SchemaChange,
     ) -> Result<()> {
-        // Two kinds of copy are removed at once. One without an id could never be matched with the snapshot
-        // under the new name. The rows of a layer, which joins them for another store, have no readers.
+        // Two kinds of copy are removed at once. One without an id could never be matched with the
+        // snapshot under the new name. The rows of a layer, which joins them for another store,
+        // have no readers.
         let is_layer = self.store.layer().is_some();
         self.remove_where(|it| it.had_name(source, change) && (it.id.is_none() || is_layer))
             .await?;
 
         for table in self.state.tables.values_mut().filter(|it| it.had_name(source, change)) {
-            // This retires it: an uncaptured copy keeps its documents, and causes no warning.
+            // A retired copy is stored as one whose table the source no longer captures. It keeps
+            // its documents, and its defect causes no warning and no snapshot.
             table.is_uncaptured = true;
             table.state.apply(CopyEvent::Gap(Gap::NeedsSnapshot));
         }
@@ -135,13 +141,14 @@ impl<S: KeyedStore> KeyedWriter<S> {
         Ok(())
     }
 
-    /// Returns true if the table has another name by now. The source empties the former one.
+    /// Returns true if the described table has another name by now.
     pub(super) fn is_former_name(&self, description: &TableDescription) -> bool {
         let mut copies = self.state.tables.values().filter(|it| !it.is_uncaptured);
         copies.any(|it| it.has_id_of(description) && it.source != description.table)
     }
 
-    /// Removes the former copies of a table whose snapshot is ending.
+    /// Removes the former copies of a table whose snapshot is ending. They stay if that snapshot
+    /// has lost records, because the new copy is then incomplete.
     pub(super) async fn remove_retired_copies(&mut self, read: &Layout) -> Result<()> {
         if self.state.tables.get(&read.name).is_some_and(|it| it.state.is_reading()) {
             self.remove_where(|it| it.has_id_of(&read.description) && it.copy.name != read.name)
@@ -151,7 +158,8 @@ impl<S: KeyedStore> KeyedWriter<S> {
     }
 }
 
-/// Returns the names of a table's earlier versions, newest first, except those that another table has had.
+/// Returns the names of a table's earlier versions, newest first, except those that another table
+/// has had.
 fn former_names(all: &HashMap<TableKey, TableDescription>, table: &TableIdentity) -> Vec<String> {
     let mut versions: Vec<_> = all.values().filter(|it| it.identity.id == table.id).collect();
     versions.retain(|version| {

@@ -1,8 +1,9 @@
 //! The state that a store saves. Its JSON is a stored format: fields may only be added. No I/O.
 //!
-//! It has the *checkpoint*, which is the sink's position in the trail, and a `CopiedTable` for each copy. The
-//! source gives each table and column an *id* that survives a rename. Older descriptions have no ids, and are
-//! matched by name. Applying a `CopyEvent` records a *defect*, which a later snapshot repairs.
+//! It has the *checkpoint*, which is the sink's position in the trail, and a `CopiedTable` for each
+//! copy. The source gives each table and column an *id* that survives a rename. Older descriptions
+//! have no ids, and are matched by name. Applying a `CopyEvent` records a *defect*, which a later
+//! snapshot repairs.
 
 use std::collections::BTreeMap;
 
@@ -63,7 +64,8 @@ impl SavedState {
         self.checkpoint = (&applied.moved_to(offset)).into();
     }
 
-    /// Starts again from snapshots if a layer has written the documents, which then are no plain rows.
+    /// Starts again from snapshots if the state was written by a layer that the sink no longer
+    /// uses. The stored documents are then joined ones, to which row changes cannot be applied.
     pub(super) fn leave_layer(&mut self) {
         if self.layer.take().is_some() {
             self.tables.retain(|_, table| table.is_placed());
@@ -90,20 +92,24 @@ pub struct CopiedTable {
     pub columns: Vec<Column>,
     /// The table's qualified name in the source.
     pub source: String,
+    /// The source's id of the table, if its descriptions have one.
     pub id: Option<String>,
     /// The number of the newest description that was followed. It keeps rising across renames.
     pub revision: u32,
+    /// The copy's defect and its running snapshot.
     pub state: CopyState,
     /// The store's instance of the copy. `None` until the store has accepted the table.
     pub instance: Option<String>,
     /// The reason why the table's records are left out. The copy keeps its last working form.
     pub stop: Option<String>,
+    /// The rows that the store has not accepted.
     pub rejected: RejectedRows,
     /// Whether the copy had rows when the last snapshot began.
     pub had_rows: bool,
     /// Whether the source no longer captures the table, so that its defects cannot be repaired.
     pub is_uncaptured: bool,
-    /// The name that the copy had before a rename in the source, if the settings have a template for it.
+    /// The name that the copy had before a rename in the source, if the settings have a template
+    /// for it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub former_name: Option<String>,
 }
@@ -135,12 +141,14 @@ impl CopiedTable {
         self.id.is_some() && self.id == description.identity.id
     }
 
-    /// Returns true while a snapshot runs whose end deletes the stored rows that it has not delivered.
-    pub(super) const fn has_unconfirmed_keys(&self) -> bool {
+    /// Returns true while a snapshot runs whose end deletes the stored rows that it has not
+    /// delivered.
+    pub(super) const fn has_unconfirmed_ids(&self) -> bool {
         self.had_rows && self.state.is_reading()
     }
 
-    /// Returns true if this is the copy of a name that a table has lost, and no other table has taken.
+    /// Returns true if this is the copy that the table of `change` had under the name `source`. The
+    /// id excludes another table that has taken that name since.
     pub(super) fn had_name(&self, source: &str, change: &SchemaChange) -> bool {
         self.source == source && (self.id.is_none() || self.id == change.table_id)
     }
@@ -153,7 +161,8 @@ impl CopiedTable {
             .collect()
     }
 
-    /// Returns true if another version's key has the same columns in the same order, under any names.
+    /// Returns true if another version's key has the same columns in the same order, under any
+    /// names.
     pub(super) fn has_key_of(&self, next: &TableDescription) -> bool {
         // Both keys are listed as positions in `self.columns`.
         let own = self.columns.iter().enumerate().filter(|(_, it)| it.key).map(|(at, _)| Some(at));
@@ -161,7 +170,8 @@ impl CopiedTable {
         own.eq(others.map(|(_, at)| at))
     }
 
-    /// Takes the name and the id of another version of the table, or of another table of the same name.
+    /// Takes the name and the id of `next`. If the id differs, another table has replaced this one,
+    /// and the copy needs a snapshot.
     pub(super) fn identify_as(&mut self, next: &TableDescription) {
         if self.id != next.identity.id {
             self.state.apply(CopyEvent::Damaged(Defect::Replaced));
@@ -169,7 +179,7 @@ impl CopiedTable {
             self.columns.iter_mut().for_each(|column| column.id = None);
         }
 
-        // A description that a `ddl` record supplies has no revision.
+        // A description that a `ddl` record supplies has no revision, and must not lower this one.
         let earlier = if self.has_id_of(next) { self.revision } else { 0 };
         self.revision = next.identity.revision.max(earlier);
         self.id.clone_from(&next.identity.id);
@@ -189,6 +199,8 @@ impl CopiedTable {
         }
 
         let rewrite = Rewrite::between(from, &next.fields, origins);
+        // A rewrite keeps the ids and uses only stored values, so these changes need a snapshot
+        // too.
         if !has_same_key || rewrite.as_ref().is_some_and(Rewrite::loses_values) {
             self.state.apply(CopyEvent::Damaged(Defect::Replaced));
         }

@@ -1,11 +1,12 @@
 //! Deletes the rows of a truncated table, and the rows that a snapshot has not delivered.
 //!
-//! A snapshot begins by copying the table's keys to [`Space::Unconfirmed`]. Each write removes its key
-//! there, and the end deletes the remaining rows. That needs neither memory nor a mark in each row, and
-//! costs nothing in a first copy.
+//! A snapshot begins by copying the table's ids to [`Space::Unconfirmed`]. Each write removes its
+//! id there, and the end deletes the remaining rows. That needs neither memory nor a mark in each
+//! row, and costs nothing in a first copy.
 //!
-//! Before that deletion, the *guard on removals* reviews its size. If the guard objects, the rows are *kept*
-//! and reported.
+//! Before that deletion, the *guard on removals* reviews its size. If the guard objects, the rows
+//! are *kept* and reported. A *layer* is a store that joins the rows to documents, and must know of
+//! snapshots.
 
 use highwater_connector::LogRecord;
 use highwater_destination::internal::{KeptRows, Removal, ReplacingRead, review};
@@ -17,9 +18,9 @@ use super::{IdPage, KeyedStore, Space, Table};
 use crate::Result;
 use crate::state::CopyEvent;
 
-/// The action for each key of a list.
+/// The action for each id of a list.
 #[derive(Clone, Copy)]
-enum KeyAction {
+enum IdAction {
     Count,
     AddToUnconfirmed,
     DeleteFrom(&'static [Space]),
@@ -32,11 +33,11 @@ impl<S: KeyedStore> KeyedWriter<S> {
     }
 
     /// Deletes all rows of a copy, in one step if the store can replace its container.
-    pub(super) async fn empty(&mut self, name: &str) -> Result<()> {
+    pub(super) async fn truncate(&mut self, name: &str) -> Result<()> {
         let Some(copy) = self.placed_copy(name) else { return Ok(()) };
         // `Space::Rows` means that the store has no replacement containers.
         if self.store.begin_replacement(&copy).await? == Space::Rows {
-            self.for_each_key(&copy, Space::Rows, KeyAction::DeleteFrom(&[Space::Rows])).await?;
+            self.for_each_id(&copy, Space::Rows, IdAction::DeleteFrom(&[Space::Rows])).await?;
         } else {
             self.end_replacement(&copy).await?;
         }
@@ -54,8 +55,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
         if self.has_same_instance(name).await? {
             let has_removed_container = self.store.remove(&copy).await?;
             if !has_removed_container {
-                self.for_each_key(&copy, Space::Rows, KeyAction::DeleteFrom(&[Space::Rows]))
-                    .await?;
+                self.for_each_id(&copy, Space::Rows, IdAction::DeleteFrom(&[Space::Rows])).await?;
                 self.forget_unconfirmed(&copy).await?;
             }
         }
@@ -67,17 +67,18 @@ impl<S: KeyedStore> KeyedWriter<S> {
         Ok(())
     }
 
+    /// Marks all stored rows as unconfirmed, in place of those of any earlier snapshot.
     pub(super) async fn begin_snapshot(&mut self, name: &str) -> Result<()> {
         let Some(table) = self.state.tables.get(name).cloned() else { return Ok(()) };
-        // A replay of the previous snapshot's end would delete the keys that this one has listed.
-        if self.committed.tables.get(name).is_some_and(|it| it.has_unconfirmed_keys()) {
+        // A replay of the previous snapshot's end would delete the ids that this one has listed.
+        if self.committed.tables.get(name).is_some_and(|it| it.has_unconfirmed_ids()) {
             self.mark_replay_unsafe(name).await?;
         }
 
         let mut rows = 0;
         if table.is_placed() {
             self.forget_unconfirmed(&table.copy).await?;
-            rows = self.for_each_key(&table.copy, Space::Rows, KeyAction::AddToUnconfirmed).await?;
+            rows = self.for_each_id(&table.copy, Space::Rows, IdAction::AddToUnconfirmed).await?;
         }
         if let Some(table) = self.state.tables.get_mut(name) {
             table.had_rows = rows > 0;
@@ -92,8 +93,8 @@ impl<S: KeyedStore> KeyedWriter<S> {
         Ok(())
     }
 
-    /// Applies the record `mark`, which ends a snapshot. A snapshot that has lost records is no longer
-    /// `is_reading`, and deletes nothing.
+    /// Applies the record `mark`, which ends a snapshot. A snapshot that has lost records is no
+    /// longer `is_reading`, and deletes nothing.
     pub(super) async fn end_snapshot(&mut self, name: &str, mark: &LogRecord) -> Result<()> {
         let Some(table) = self.state.tables.get(name).cloned() else { return Ok(()) };
         if table.state.is_reading() {
@@ -104,7 +105,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
         }
 
         let mut kept = None;
-        if table.has_unconfirmed_keys() {
+        if table.has_unconfirmed_ids() {
             kept = self.delete_unconfirmed_rows(&table, mark).await?;
         }
 
@@ -117,38 +118,43 @@ impl<S: KeyedStore> KeyedWriter<S> {
         Ok(())
     }
 
-    /// Deletes the rows that a snapshot has not delivered, or returns them if the guard keeps them.
+    /// Deletes the rows that a snapshot has not delivered. If the guard objects, deletes none and
+    /// returns its report.
     async fn delete_unconfirmed_rows(
         &mut self,
         table: &CopiedTable,
         mark: &LogRecord,
     ) -> Result<Option<KeptRows>> {
-        let rows = self.for_each_key(&table.copy, Space::Unconfirmed, KeyAction::Count).await?;
+        let rows = self.for_each_id(&table.copy, Space::Unconfirmed, IdAction::Count).await?;
         if rows == 0 {
             return Ok(None);
         }
 
         let removal = Removal {
             rows,
-            table_rows: self.for_each_key(&table.copy, Space::Rows, KeyAction::Count).await?,
+            table_rows: self.for_each_id(&table.copy, Space::Rows, IdAction::Count).await?,
             has_known_extra_rows: table.state.kept_rows().is_some(),
             ..Removal::default()
         };
-        // Kept keys stay unconfirmed, so that a replay of this mark finds them again.
+        // Kept ids stay unconfirmed, so that a replay of this mark finds them again.
         let kept = review(&*self.context, &ReplacingRead::of_mark(mark), &removal).await?;
         if kept.is_none() {
-            let sweep = KeyAction::DeleteFrom(&[Space::Rows, Space::Unconfirmed]);
-            self.swept_rows += self.for_each_key(&table.copy, Space::Unconfirmed, sweep).await?;
+            // Each row is deleted before its unconfirmed id, so that a crash leaves no row
+            // untracked.
+            let sweep = IdAction::DeleteFrom(&[Space::Rows, Space::Unconfirmed]);
+            self.swept_rows += self.for_each_id(&table.copy, Space::Unconfirmed, sweep).await?;
         }
         Ok(kept)
     }
 
+    /// Empties the set of unconfirmed ids. No row is deleted.
     pub(super) async fn forget_unconfirmed(&mut self, copy: &Table) -> Result<()> {
-        let action = KeyAction::DeleteFrom(&[Space::Unconfirmed]);
-        self.for_each_key(copy, Space::Unconfirmed, action).await.map(drop)
+        let action = IdAction::DeleteFrom(&[Space::Unconfirmed]);
+        self.for_each_id(copy, Space::Unconfirmed, action).await.map(drop)
     }
 
-    /// Returns a page of the ids that are the copy's own.
+    /// Returns a page of the ids that have the copy's form, without duplicates. The store can list
+    /// others, which belong to other tables or programs.
     pub(super) async fn own_ids(
         &mut self,
         copy: &Table,
@@ -163,13 +169,13 @@ impl<S: KeyedStore> KeyedWriter<S> {
         Ok(page)
     }
 
-    /// Applies an action to each key of a space, and returns their number. A key that the store lists on
-    /// two pages counts twice.
-    async fn for_each_key(&mut self, copy: &Table, space: Space, action: KeyAction) -> Result<u64> {
+    /// Applies an action to each id of a space, and returns their number. An id that the store
+    /// lists on two pages counts twice.
+    async fn for_each_id(&mut self, copy: &Table, space: Space, action: IdAction) -> Result<u64> {
         let (targets, document): (&[Space], _) = match action {
-            KeyAction::Count => (&[], None),
-            KeyAction::AddToUnconfirmed => (&[Space::Unconfirmed], Some("{}".to_owned())),
-            KeyAction::DeleteFrom(spaces) => (spaces, None),
+            IdAction::Count => (&[], None),
+            IdAction::AddToUnconfirmed => (&[Space::Unconfirmed], Some("{}".to_owned())),
+            IdAction::DeleteFrom(spaces) => (spaces, None),
         };
 
         let mut count = 0;

@@ -1,4 +1,14 @@
-//! The operations that a store provides.
+//! The traits that a store or a cache implements, and the types that they exchange with the sink.
+//!
+//! The *sink* is the shared code that applies the source's records. It keeps a *copy* of each table
+//! as JSON documents in a *container*, such as an index. Its *state* is one text with its position
+//! and all that it knows about the copies. The store saves that text without interpreting it.
+//!
+//! A task calls `claim` once, `open` for each table, and then `get`, `write` and `commit` for each
+//! batch. After a crash, the next task repeats the writes since the last commit. Plans and `verify`
+//! read without a claim.
+//!
+//! A *layer* is a store that keeps the rows itself, and writes joined documents to another store.
 
 use async_trait::async_trait;
 use highwater_destination::ErrorCodes;
@@ -8,8 +18,8 @@ use super::IdFormat;
 use super::layer::{Claimant, Layer};
 use crate::Result;
 
-/// The JSON form of a field's values. Any value can be null. A value that the form cannot express, such
-/// as the timestamp `infinity` or the number `NaN`, is a string with the source's text.
+/// The JSON form of a field's values. Any value can be null. A value that the form cannot express,
+/// such as the timestamp `infinity` or the number `NaN`, is a string with the source's text.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -75,7 +85,8 @@ impl Field {
     }
 }
 
-/// The place of a table's documents. The sink saves it, and moves the copy if the settings change it.
+/// The place of a table's documents. The sink saves it, and moves the copy if the settings change
+/// it.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Address {
@@ -130,7 +141,8 @@ pub enum Space {
     Replacement,
 }
 
-/// An id with its new document, or with `None` to delete it. A document is the text of a JSON object.
+/// An id with its new document, or with `None` to delete it. A document is the text of a JSON
+/// object.
 pub type Write = (String, Option<String>);
 
 /// A document that the store will never accept as it is.
@@ -179,8 +191,9 @@ pub enum Opened {
 /// A target of JSON documents with ids. Each task works with a new clone, which connects when it is
 /// first used.
 ///
-/// Reads see all earlier writes of the same clone. The store may lose its data, or return to an earlier
-/// moment, if that affects the documents and the state alike, or changes [`Self::instance`].
+/// Reads see all earlier writes of the same clone. The store may lose its data, or return to an
+/// earlier moment, if that affects the documents and the state alike, or changes
+/// [`Self::instance`].
 #[async_trait]
 pub trait KeyedStore: Clone + Send + Sync + 'static {
     /// The codes of the errors that all destinations share.
@@ -192,16 +205,17 @@ pub trait KeyedStore: Clone + Send + Sync + 'static {
     /// The size of the trail's records at which a batch ends.
     const BATCH_BYTES: usize = 4 << 20;
 
-    /// Whether writes take effect only with the next [`Self::commit`]. Otherwise a crash during a few
-    /// operations that cannot be repeated, such as renaming a column, has the table read again.
+    /// Whether writes take effect only with the next [`Self::commit`]. Otherwise a crash during a
+    /// few operations that cannot be repeated, such as renaming a column, has the table read again.
     const IS_ATOMIC: bool = false;
 
     /// Whether replacing a document can move others in [`Self::list`]. A new column then also needs
     /// [`Self::begin_replacement`].
     const REORDERS_ON_WRITE: bool = false;
 
-    /// Whether the target records which connector may write each address, because other programs share
-    /// it. Such a store implements [`Self::recorded_places`], [`Self::has_data`] and [`Self::end_rights`].
+    /// Whether the target records which connector may write each address, because other programs
+    /// share it. Such a store implements [`Self::recorded_places`], [`Self::has_data`] and
+    /// [`Self::end_rights`].
     const RECORDS_OWNERS: bool = false;
 
     /// Chooses the place of a table, without I/O. `name` is [`Table::name`].
@@ -210,8 +224,8 @@ pub trait KeyedStore: Clone + Send + Sync + 'static {
     /// The reason why the table has no valid address. It then stops alone.
     fn locate(&self, name: &str, fields: &[Field]) -> Result<Address, String>;
 
-    /// Returns true if the settings choose a place for this very table, as opposed to a rule for all
-    /// tables. The table then keeps that place when the source renames it.
+    /// Returns true if the settings choose a place for this very table, as opposed to a rule for
+    /// all tables. The table then keeps that place when the source renames it.
     fn has_template(&self, _name: &str) -> bool {
         false
     }
@@ -234,8 +248,8 @@ pub trait KeyedStore: Clone + Send + Sync + 'static {
     /// Returns the document of each id, in order.
     async fn get(&mut self, table: &Table, ids: &[String]) -> Result<Vec<Option<String>>>;
 
-    /// Replaces and deletes whole documents. The ids are distinct, and a deleted one need not exist.
-    /// Returns the rejected documents, whose earlier versions the sink then deletes.
+    /// Replaces and deletes whole documents. The ids are distinct, and a deleted one need not
+    /// exist. Returns the rejected documents, whose earlier versions the sink then deletes.
     async fn write(
         &mut self,
         table: &Table,
@@ -243,24 +257,27 @@ pub trait KeyedStore: Clone + Send + Sync + 'static {
         writes: &[Write],
     ) -> Result<Vec<Rejection>>;
 
-    /// Returns the first ids, or those at a cursor. The pages must have each id at least once, even if
-    /// the ids of earlier pages are written or deleted in between. The sink ignores ids of another form.
+    /// Returns the first ids, or those at a cursor. The pages must have each id at least once, even
+    /// if the ids of earlier pages are written or deleted in between. The sink ignores ids of
+    /// another form.
     async fn list(&mut self, table: &Table, space: Space, cursor: Option<&str>) -> Result<IdPage>;
 
-    /// Creates the table's container if it is missing, and adds the fields that it lacks. The sink calls
-    /// this for each table after a claim, and again whenever its fields or its instance have changed.
+    /// Creates the table's container if it is missing, and adds the fields that it lacks. The sink
+    /// calls this for each table after a claim, and again whenever its fields or its instance have
+    /// changed.
     async fn open(&mut self, _table: &Table) -> Result<Opened> {
         Ok(Opened::Ready)
     }
 
-    /// Returns a text that changes whenever the table's container is created again, or `None` if the
-    /// container is missing. After a change that the sink has not caused, the table is read again.
+    /// Returns a text that changes whenever the table's container is created again, or `None` if
+    /// the container is missing. After a change that the sink has not caused, the table is read
+    /// again.
     async fn instance(&mut self, _table: &Table) -> Result<Option<String>> {
         Ok(Some(String::new()))
     }
 
-    /// Prepares an empty container with the table's new fields, in place of any unfinished one. Returns
-    /// the space that receives all documents again. By default they are rewritten in place.
+    /// Prepares an empty container with the table's new fields, in place of any unfinished one.
+    /// Returns the space that receives all documents again. By default they are rewritten in place.
     async fn begin_replacement(&mut self, _table: &Table) -> Result<Space> {
         Ok(Space::Rows)
     }
@@ -270,14 +287,14 @@ pub trait KeyedStore: Clone + Send + Sync + 'static {
         Ok(())
     }
 
-    /// Removes the containers of a table that is gone, and returns true. By default it returns false, and
-    /// the sink deletes each document.
+    /// Removes the containers of a table that is gone, and returns true. By default it returns
+    /// false, and the sink deletes each document.
     async fn remove(&mut self, _table: &Table) -> Result<bool> {
         Ok(false)
     }
 
-    /// Returns the addresses that a connector of this name has written, even if the state is lost or the
-    /// right to them has ended.
+    /// Returns the addresses that a connector of this name has written, even if the state is lost
+    /// or [`Self::end_rights`] has ended the right to write them.
     async fn recorded_places(&mut self) -> Result<Vec<Address>> {
         Ok(Vec::new())
     }
@@ -287,8 +304,8 @@ pub trait KeyedStore: Clone + Send + Sync + 'static {
         Ok(false)
     }
 
-    /// Ends this connector's rights to all addresses but those of `kept`, and deletes no data. It needs
-    /// no claim.
+    /// Ends this connector's rights to all addresses but those of `kept`, and deletes no data. It
+    /// needs no claim.
     async fn end_rights(&mut self, _kept: &[Table]) -> Result<()> {
         Ok(())
     }
@@ -304,8 +321,8 @@ pub trait KeyedStore: Clone + Send + Sync + 'static {
     }
 }
 
-/// An application's own cache, from which [`InvalidatingSink`](super::InvalidatingSink) only deletes.
-/// Each task works with a new clone, which connects when it is first used.
+/// An application's own cache, from which [`InvalidatingSink`](super::InvalidatingSink) only
+/// deletes. Each task works with a new clone, which connects when it is first used.
 #[async_trait]
 pub trait Cache: Clone + Send + Sync + 'static {
     /// The codes of the errors that all destinations share.
@@ -314,7 +331,8 @@ pub trait Cache: Clone + Send + Sync + 'static {
     /// The code of the error for a bad record.
     const REJECTED: &'static str;
 
-    /// Returns the form of a table's keys, without I/O, or `None` if the cache has no keys of the table.
+    /// Returns the form of a table's keys, without I/O, or `None` if the cache has no keys of the
+    /// table.
     ///
     /// # Errors
     /// The reason why the table has no valid template. It then stops alone.

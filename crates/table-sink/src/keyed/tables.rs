@@ -1,8 +1,8 @@
 //! Follows the source's tables through creation, migrations, renames and drops.
 //!
-//! A *layout* is one version of a table. To *follow* it is to give the copy that version's address and fields.
-//! A *mark* is a record without a row: a truncate, a gap, or the beginning or end of a snapshot. Applying
-//! `REPLACED` to a copy makes the sink request a snapshot of it.
+//! A *layout* is one version of a table. To *follow* it is to give the copy that version's address
+//! and fields. A *mark* is a record without a row: a truncate, a gap, or the beginning or end of a
+//! snapshot. Applying `REPLACED` to a copy makes the sink request a snapshot of it.
 
 use std::sync::Arc;
 
@@ -34,6 +34,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
         self.layouts.retain(|_, layout| layout.name != name);
     }
 
+    /// Returns the layout that an event names, or `None` if no description has its columns.
     async fn described_layout(&mut self, event: &ChangeEvent<'_>) -> Result<Option<Layout>> {
         let found = describe(&mut self.descriptions, &*self.context, &self.trail.topic, event);
         Ok(found.await?.filter(|it| !it.columns.is_empty()).map(|it| self.layout_of(it)))
@@ -61,8 +62,8 @@ impl<S: KeyedStore> KeyedWriter<S> {
         Ok(Some(layout))
     }
 
-    /// Creates or updates the copy that a mark affects, and returns its name. Returns `None` if the mark
-    /// must be ignored, as for a stopped table.
+    /// Creates or updates the copy that a mark affects, and returns its name. Returns `None` if the
+    /// mark must be ignored, as for a stopped table.
     pub(super) async fn copy_of_mark(
         &mut self,
         kind: TableEvent,
@@ -73,7 +74,8 @@ impl<S: KeyedStore> KeyedWriter<S> {
 
         if let Some(layout) = &layout {
             match kind {
-                // The source empties a former name, whose documents must stay until the new one is read.
+                // The source empties a former name, whose documents must stay until the new one is
+                // read.
                 TableEvent::Truncate if self.is_former_name(&layout.description) => {
                     return Ok(None);
                 }
@@ -93,8 +95,8 @@ impl<S: KeyedStore> KeyedWriter<S> {
 
     /// Returns true if a copy must follow the version that a mark names, which can be outdated.
     ///
-    /// An existing copy follows only at a snapshot's beginning, so that the snapshot repairs whatever that
-    /// change damages.
+    /// Any mark creates a missing copy. An existing one follows only at a snapshot's beginning, so
+    /// that the snapshot repairs any defect that the new version causes.
     fn should_follow_mark(&self, kind: TableEvent, layout: &Layout) -> bool {
         let description = &layout.description;
         let mut copies = self.state.tables.values().filter(|it| it.has_id_of(description));
@@ -116,7 +118,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
     pub(super) async fn follow(&mut self, next: &Layout) -> Result<()> {
         let name = &next.name;
         self.forget_layouts(name);
-        // The pending rows have the earlier columns.
+        // The changes that are not written yet have the earlier columns, so they go first.
         self.flush().await?;
 
         if !self.state.tables.contains_key(name) {
@@ -127,18 +129,18 @@ impl<S: KeyedStore> KeyedWriter<S> {
 
     /// Applies a `ddl` record.
     pub(super) async fn alter(&mut self, change: &SchemaChange) -> Result<()> {
-        self.note_moved_rows(change);
+        self.note_removed_partition(change);
         if change.columns.is_empty() {
-            // A change without columns is that of a partition whose rows arrive under the name of its root.
-            // It needs no copy of its own.
+            // A change without columns is that of a partition whose rows arrive under the name of
+            // its root. It needs no copy of its own.
             let id = &change.table_id;
             return self.remove_where(|it| id.is_some() && it.id == *id).await;
         }
 
         let description = self.description_after(change).await?;
         if change.actions.contains(&SchemaAction::TableDropped) {
-            // After an online schema change, or once another table has the name, the documents stay until
-            // that other table has been read.
+            // After an online schema change, or once another table has the name, the documents stay
+            // until that other table has been read.
             if description.identity.is_rebuilt || change.is_displaced {
                 return Ok(());
             }
@@ -155,9 +157,11 @@ impl<S: KeyedStore> KeyedWriter<S> {
         Ok(())
     }
 
-    /// Records a defect for a partitioned table whose copy has the rows of a partition that has left.
-    fn note_moved_rows(&mut self, change: &SchemaChange) {
+    /// Records a defect for the root table of a partition that was detached or dropped. Its copy
+    /// has that partition's rows, for which no deletes arrive.
+    fn note_removed_partition(&mut self, change: &SchemaChange) {
         for action in &change.actions {
+            // The parents are listed nearest first.
             let root = match action {
                 SchemaAction::PartitionDetached { parents } => parents.last(),
                 SchemaAction::TableDropped => change.parents.last(),
@@ -169,7 +173,8 @@ impl<S: KeyedStore> KeyedWriter<S> {
         }
     }
 
-    /// Returns the table's new description. A source can write it only after the record.
+    /// Returns the table's new description. If the source has not stored it yet, it is derived from
+    /// the record.
     async fn description_after(&mut self, change: &SchemaChange) -> Result<TableDescription> {
         let key = TableKey { table: change.table.clone(), version: change.version };
         let topic = schema_topic(&self.trail.topic);

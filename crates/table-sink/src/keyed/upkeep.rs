@@ -1,9 +1,9 @@
-//! The work that no record causes: noticing a lost state or copy, retrying stopped tables, hiding excluded
-//! columns, and requesting reads.
+//! The work that no record causes: noticing a lost state or copy, retrying stopped tables, hiding
+//! excluded columns, and requesting reads.
 //!
-//! A *read* is a snapshot of one table, which repairs its copy's defect. No read is requested for a table
-//! that is *stopped*, whose records the sink leaves out; *uncaptured*, which the source no longer reads; or
-//! *departed*, which has left the sink's selection.
+//! A *read* is a snapshot of one table, which repairs its copy's defect. No read is requested for a
+//! table that is *stopped*, whose records the sink leaves out; *uncaptured*, which the source no
+//! longer reads; or *departed*, which has left the sink's selection.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,6 +22,7 @@ use crate::state::Defect;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 
+/// One task's timer for this work, and the progress that it keeps between runs.
 pub(super) struct Upkeep {
     due: Instant,
     pub(super) rereads: Rereads,
@@ -52,11 +53,14 @@ impl Upkeep {
 impl<S: KeyedStore> KeyedWriter<S> {
     /// Runs between two source transactions. Its changes to the state are not committed yet.
     pub(super) async fn run_upkeep(&mut self, traffic: Traffic) -> Result<()> {
+        // A difference means that the store has lost commits, or that another task has committed.
         if self.store.state().await? != Some(self.committed.to_json()) {
             let what = "the target has lost or changed the sink's state, so the task starts again";
             return Err(S::ERRORS.interrupted(what));
         }
 
+        // An index that was deleted or recreated has another instance. `reopen` then records a
+        // defect.
         let names: Vec<_> = self.state.tables.keys().cloned().collect();
         for name in &names {
             if !self.has_same_instance(name).await? {
@@ -67,7 +71,8 @@ impl<S: KeyedStore> KeyedWriter<S> {
         let tables = &self.state.tables;
         self.layouts.retain(|_, it| tables.get(&it.name).is_some_and(|it| it.stop.is_none()));
 
-        // The newest descriptions apply only at the end of the trail. Unread records can have earlier columns.
+        // The newest descriptions apply only at the end of the trail. Unread records can have
+        // earlier columns.
         if traffic == Traffic::CaughtUp {
             self.follow_newest_versions(&names).await?;
         }
@@ -75,6 +80,8 @@ impl<S: KeyedStore> KeyedWriter<S> {
         self.review_leftovers().await
     }
 
+    /// Returns true if the state has changed since the last commit, or the store has work left for
+    /// one.
     pub(super) fn needs_commit(&mut self) -> bool {
         let has_work = self.store.layer().is_some_and(|layer| layer.needs_commit());
         has_work || self.state.to_json() != self.committed.to_json()
@@ -96,17 +103,22 @@ impl<S: KeyedStore> KeyedWriter<S> {
         Ok(())
     }
 
+    /// Applies the newest description of one copy's table: removes a dropped table, removes the
+    /// columns that are now excluded, and retries a stopped table.
     async fn follow_newest(&mut self, name: &str, newest: &TableDescription) -> Result<()> {
         let Some(table) = self.state.tables.get_mut(name) else { return Ok(()) };
-        // The sink may have missed the drop. If the names differ, a rename before the drop is still unread.
-        // A rebuilt or displaced table has a successor of the same name, which takes over the documents.
+        // A rebuilt or displaced table has a successor of the same name, which takes over the
+        // documents.
         let identity = &newest.identity;
         let is_gone = identity.is_dropped && !identity.is_rebuilt && !identity.is_displaced;
+        // The sink may have missed the drop's record. If a captured copy has another name, a rename
+        // before the drop is still unread, so the copy stays for now.
         if is_gone && (table.source == newest.table || table.is_uncaptured) {
             return self.remove_where(|it| it.copy.name == name).await;
         }
 
-        let is_retried = table.stop.is_some()
+        // No row may arrive to resume a stopped table, so it is tried with its newest columns.
+        let should_retry = table.stop.is_some()
             && table.source == newest.table
             && !newest.identity.is_dropped
             && !newest.columns.is_empty()
@@ -117,7 +129,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
             self.forget_layouts(name);
             self.rewrite(name, &rewrite).await?;
         }
-        if is_retried {
+        if should_retry {
             let layout = self.layout_of(newest.clone());
             self.follow(&layout).await?;
         }
@@ -139,6 +151,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
                 wanted.insert(table.source.clone(), defect);
             }
         }
+        // A store that joins rows to documents can need the read of a table that has no defect.
         for table in self.store.layer().map(|layer| layer.awaited_tables()).unwrap_or_default() {
             wanted.entry(table).or_insert(Defect::Replaced);
         }

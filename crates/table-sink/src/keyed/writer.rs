@@ -1,11 +1,13 @@
 //! Applies batches of the trail to a store.
 //!
-//! Row changes are collected in `pending`, and written by `flush` at the end of a batch and before each
-//! *mark*, which is a record without a row. `save` then commits the state with the checkpoint. After a crash,
-//! the next task *replays* the records since that checkpoint over whatever the store has already received.
+//! Row changes are collected in `pending`, and written by `flush` at the end of a batch and before
+//! each *mark*, which is a record without a row. `save` then commits the state with the checkpoint.
+//! After a crash, the next task *replays* the records since that checkpoint over whatever the store
+//! has already received.
 //!
-//! Applying a `CopyEvent` to a copy records a *defect*: a reason why it may differ from its table, which a
-//! later snapshot repairs. The other modules of `keyed` add the methods for migrations and snapshots.
+//! Applying a `CopyEvent` to a copy records a *defect*: a reason why it may differ from its table,
+//! which a later snapshot repairs. The other modules of `keyed` add the methods for migrations and
+//! snapshots.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -66,11 +68,13 @@ pub struct KeyedWriter<S> {
     /// The rows that the ends of snapshots have deleted in this task.
     pub(super) swept_rows: u64,
     pub(super) accepts_keyless_tables: bool,
-    /// The generation to which the cached descriptions belong.
+    /// The generation to which the cached descriptions belong. It changes when the source's offset
+    /// is reset or moved, after which the cache is not trusted.
     generation: Option<Generation>,
     /// The changes that the store does not have yet, by the name of their copy.
     pending: BTreeMap<String, PendingWrites>,
-    /// The id of the trail's topic, which tells its offsets from those of an earlier one.
+    /// The id of the trail's topic. It is part of a keyless row's id, because a recreated topic
+    /// repeats the offsets.
     topic_id: String,
     /// The row changes that this task has applied.
     pub(super) rows: u64,
@@ -105,6 +109,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
         }
     }
 
+    /// Adds a row to `pending`, or applies a mark to the store at once.
     async fn apply(&mut self, entry: &Entry<EntryKind>) -> Result<(), ApplyError> {
         let record = &entry.record;
         let event = decode_entry(entry).map_err(ApplyError::BadRecord)?;
@@ -154,7 +159,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
             (TableEvent::Gap(gap), _) => {
                 self.state.note(event.qualified_table(), &CopyEvent::Gap(gap));
             }
-            (TableEvent::Truncate, Some(name)) => self.empty(&name).await?,
+            (TableEvent::Truncate, Some(name)) => self.truncate(&name).await?,
             (TableEvent::SnapshotBegin, Some(name)) => self.begin_snapshot(&name).await?,
             (TableEvent::SnapshotEnd, Some(name)) => self.end_snapshot(&name, record).await?,
             _ => {}
@@ -170,8 +175,8 @@ impl<S: KeyedStore> KeyedWriter<S> {
         layout: &Layout,
     ) -> Result<(), String> {
         let rows = layout.rows(event)?;
-        // Foreign key actions can change other tables without a record. The source has run them even if
-        // this record turns out to be bad.
+        // Foreign key actions can change other tables without a record. The source has run them
+        // even if this record turns out to be bad.
         if record.headers.iter().all(|(name, _)| name != NO_CASCADE_HEADER) {
             for child in layout.cascades(&rows) {
                 self.state.note(Some(child), &CopyEvent::Damaged(Defect::UnloggedCascade));
@@ -252,13 +257,16 @@ impl<S: KeyedStore> KeyedWriter<S> {
                 stored.extend(pairs.filter_map(|(id, document)| Some((id, document?))));
             }
             let (writes, events) = pending.finish(&table.copy.fields, &stored);
-            // The events report partial rows without a stored document. That is no defect if rows expire.
+            // The events report partial rows without a stored document. That is no defect if rows
+            // expire.
             if !self.store.expires() {
                 events.into_iter().for_each(|event| table.state.apply(event));
             }
 
             let copy = table.copy.clone();
-            if table.has_unconfirmed_keys() {
+            // The end of a running snapshot deletes the rows whose ids are still unconfirmed. A row
+            // that is written during the snapshot must survive that.
+            if table.has_unconfirmed_ids() {
                 let confirmed: Vec<_> = writes.iter().map(|(id, _)| (id.clone(), None)).collect();
                 self.write_ids(&copy, Space::Unconfirmed, &confirmed).await?;
             }
@@ -267,7 +275,8 @@ impl<S: KeyedStore> KeyedWriter<S> {
         Ok(())
     }
 
-    /// Writes rows. A rejected one is deleted and reported, so that no reader gets its earlier version.
+    /// Writes rows. A rejected one is deleted and reported, so that no reader gets its earlier
+    /// version.
     pub(super) async fn write_documents(
         &mut self,
         copy: &Table,
@@ -314,14 +323,14 @@ impl<S: KeyedStore> KeyedWriter<S> {
         S::ERRORS.interrupted(format!("the target has rejected an id of {}: {reason}", copy.name))
     }
 
-    /// Must precede a write after which a replay would give wrong documents.
+    /// Protects a write that a replay could not repeat correctly. Call it before that write.
     ///
-    /// It commits the earlier checkpoint with a defect, but leaves `self.state` alone. The next `save`
-    /// therefore removes the defect, and only a task that starts before then has the table read again.
+    /// It commits the earlier checkpoint with a defect, but leaves `self.state` alone. The next
+    /// `save` therefore removes the defect. Only after a crash before then is the table read again.
     pub(super) async fn mark_replay_unsafe(&mut self, name: &str) -> Result<()> {
         let event = CopyEvent::Gap(Gap::NeedsSnapshot);
-        // An atomic store loses the write together with the commit. A table that is new since the checkpoint
-        // is safe too, because its replay writes every row before it reads it.
+        // An atomic store loses the write together with the commit. A table that is new since the
+        // checkpoint is safe too, because its replay writes every row before it reads it.
         if !S::IS_ATOMIC
             && let Some(table) = self.committed.tables.get_mut(name)
             && table.state.changes_with(&event)
@@ -332,6 +341,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
         Ok(())
     }
 
+    /// Commits `state`, and publishes the status that follows from it.
     pub(super) async fn save(&mut self) -> Result<()> {
         self.store.commit(&self.state.to_json()).await?;
         self.committed.clone_from(&self.state);
@@ -361,6 +371,8 @@ impl<S: KeyedStore> Destination for KeyedWriter<S> {
     ) -> Result<Written> {
         for at in 0..batch.len() {
             let entry = &batch[at];
+            // The worker has skipped a bad record. Its table is unknown, so all copies get the
+            // defect.
             if entry.follows_skip {
                 self.state.note(None, &CopyEvent::Damaged(Defect::SkippedChange));
             }
@@ -374,6 +386,7 @@ impl<S: KeyedStore> Destination for KeyedWriter<S> {
                 Err(ApplyError::BadRecord(reason)) => reason,
             };
             if let Err(error) = self.skip(entry, &reason).await {
+                // The records before the bad one are written, so that the task stops exactly at it.
                 batch.truncate(at);
                 return self.flush().await.map(|()| Written::Until(error));
             }
@@ -382,6 +395,7 @@ impl<S: KeyedStore> Destination for KeyedWriter<S> {
     }
 
     async fn commit(&mut self, round: &Round) -> Result<()> {
+        // The notes on what the selection has left out are stored with the checkpoint.
         for (id, omission) in round.omissions() {
             match omission {
                 Some(text) => self.state.omissions.insert(id, text),
@@ -395,6 +409,7 @@ impl<S: KeyedStore> Destination for KeyedWriter<S> {
     }
 
     async fn check(&mut self, round: &mut Round, traffic: Traffic) -> Result<()> {
+        // Upkeep can commit, which must not split a source transaction.
         if round.is_open() || !self.upkeep.is_due() {
             return Ok(());
         }
