@@ -1,7 +1,7 @@
 //! Asks the source to read tables again for one sink, without overloading it (rule R8).
 //!
-//! A *read* is a snapshot of one table. A source ignores a request for a table that it is reading, and a read
-//! can be cancelled, so requests are repeated until the copy's defect is gone:
+//! A *read* is a snapshot of one table. A source ignores a request for a table that it is reading,
+//! and a read can be cancelled, so requests are repeated until the copy's defect is gone:
 //!
 //! 1. A *sample* records which tables the source is reading, and where the trail ends at that moment.
 //! 2. The sink applies the trail up to that end, which includes every read that had finished.
@@ -36,8 +36,9 @@ pub struct RequestPace {
 impl RequestPace {
     /// Returns the pace after a request at `now`, or `None` if the pause after `last` is not over.
     ///
-    /// A new migration needs only the shortest pause. It does not indicate that reads fail, or that
-    /// ordinary writes cause them.
+    /// The pause grows to protect the source from a defect that keeps returning. `is_new_migration`
+    /// means that the last read succeeded and the table has changed again since, which restarts the
+    /// pause.
     pub fn next(last: Option<Self>, is_new_migration: bool, now: Instant) -> Option<Self> {
         let first = Self { at: now, pause: FIRST_PAUSE };
         let Some(last) = last else { return Some(first) };
@@ -51,6 +52,7 @@ impl RequestPace {
     }
 }
 
+/// The latest request for one table.
 struct LastRequest {
     pace: RequestPace,
     /// Whether a snapshot of the table has ended since.
@@ -63,8 +65,10 @@ struct Sample {
     wanted: Wanted,
 }
 
+/// The result of comparing a sample with the present defects.
 #[derive(Default, PartialEq, Eq, Debug)]
 struct Decision {
+    /// The tables to request now.
     due: Vec<String>,
     uncaptured: Vec<String>,
 }
@@ -84,8 +88,9 @@ impl Rereads {
         }
     }
 
-    /// Requests the reads that are due. `wanted` has the defects as of the sink's position `next_offset`.
-    /// Returns the wanted tables that are uncaptured.
+    /// Requests the reads that are due. `wanted` has the defects as of the sink's position
+    /// `next_offset`. Returns the wanted tables that are uncaptured. Only the call that consumes a
+    /// sample returns any, so the caller must remember them.
     ///
     /// # Errors
     /// If the log is unreachable.
@@ -113,14 +118,18 @@ impl Rereads {
         Ok(uncaptured)
     }
 
+    /// Consumes the sample once the sink has reached its end, and records the requests that are
+    /// due.
     fn decide(&mut self, next_offset: i64, wanted: &Wanted, now: Instant) -> Decision {
         let mut decision = Decision::default();
-        // The rows of a finished read may be waiting in the trail until the sink reaches the sample's end.
+        // The rows of a finished read may be waiting in the trail until the sink reaches the
+        // sample's end.
         let Some(sample) = self.sample.take_if(|it| it.reads.trail_end <= next_offset) else {
             return decision;
         };
 
         let SourceReads { busy, idle, request_limit, .. } = sample.reads;
+        // The reads that are queued or running count towards the source's limit.
         let room = request_limit.max(1).saturating_sub(busy.len());
         for (table, defect) in wanted {
             // A defect that arose after the sample waits for the next one.

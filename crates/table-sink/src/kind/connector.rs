@@ -1,4 +1,8 @@
-//! The sink of a store, as the worker sees it.
+//! The `SinkConnector` of a store: it validates a configuration, creates the task, and moves
+//! offsets.
+//!
+//! `K` is the product, such as Redis. `L` is the *layer*, which can join several tables to
+//! documents in front of the store. No store is kept between calls: each one opens its own.
 
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
@@ -30,6 +34,7 @@ impl<K: StoreKind, L: DocumentLayer> KeyedConnector<K, L> {
         Self { server, definition: ConfigDef::new(keys), kind: PhantomData }
     }
 
+    /// Creates a store without connecting. Fails if the server's allow-list lacks its URL.
     fn open(&self, config: &Config) -> Result<K::Store, Problem> {
         StoreSettings::<K>::read(config.clone(), Some(&self.server))?.open()
     }
@@ -40,6 +45,7 @@ impl<K: StoreKind, L: DocumentLayer> KeyedConnector<K, L> {
         K::contents(&settings)
     }
 
+    /// Returns false for a sink that only invalidates a cache, and has no state in the store.
     fn keeps_rows(config: &Config) -> bool {
         Self::contents(config) != Contents::Nothing
     }
@@ -108,7 +114,8 @@ impl<K: StoreKind, L: DocumentLayer> SinkConnector for KeyedConnector<K, L> {
         config: &Config,
         wanted: &BTreeMap<TopicPartition, Option<i64>>,
     ) -> Result<()> {
-        // Otherwise the only position is the offset that the worker changes.
+        // A copy resumes from the checkpoint in its store, so that must move too. An invalidating
+        // sink has only the consumer group's offset, which the worker moves.
         if Self::keeps_rows(config) {
             for offset in wanted.values() {
                 move_checkpoint(self.open(config).map_err(Self::invalid)?, *offset).await?;

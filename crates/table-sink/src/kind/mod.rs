@@ -1,10 +1,11 @@
-//! The control side of a [keyed store](crate::keyed): its connector, its URLs, the plan's checks and
-//! `verify`.
+//! The control side of a [keyed store](crate::keyed): its connector, its URLs, the plan's checks
+//! and `verify`.
 //!
 //! A store implements [`StoreKind`], and a program registers [`KeyedKind`] of it as a destination.
 //!
-//! A *plan* checks a destination before its sink is created or changed. A *layer* joins several tables to
-//! documents in front of the store. `shown` settings are a sink's configuration with its secrets masked.
+//! A *plan* checks a destination before its sink is created or changed. A *layer* joins several
+//! tables to documents in front of the store. `shown` settings are a sink's configuration with its
+//! secrets masked.
 //!
 //! | Module | Job |
 //! |---|---|
@@ -115,6 +116,7 @@ impl<K: StoreKind, L: DocumentLayer> TargetKind for KeyedKind<K, L> {
 
     fn schemes(&self) -> Vec<&'static str> {
         let mut prefixes: Vec<_> = K::PROFILE.schemes.iter().map(Scheme::prefix).collect();
+        // Schemes such as `opensearch:http://` and `opensearch:https://` share one prefix.
         prefixes.dedup();
         prefixes
     }
@@ -159,6 +161,7 @@ impl<K: StoreKind, L: DocumentLayer> TargetKind for KeyedKind<K, L> {
     }
 
     fn stored_target(&self, _draft: &mut Draft) -> CommandResult<Option<Box<dyn Target>>> {
+        // The server asks for this to finish a target's schema later, which no store needs.
         Ok(None)
     }
 
@@ -180,8 +183,8 @@ impl<K: StoreKind, L: DocumentLayer> TargetKind for KeyedKind<K, L> {
         Some(SinkUrl::new(Self::stored_url(shown)?.shown(), [URL]))
     }
 
-    /// Removes what the server keeps for a sink. Returns false, so that the caller also resets the sink's
-    /// offsets, which removes the checkpoint from the store.
+    /// Removes what the Highwater server keeps for a sink. Returns false, so that the caller also
+    /// resets the sink's offsets, which removes the checkpoint from the store.
     async fn forget(&self, sink: &str, _resolved: &Settings) -> CommandResult<bool> {
         if let Some(server) = self.server.get() {
             K::forget(sink, server).await.map_err(unusable)?;
@@ -190,6 +193,7 @@ impl<K: StoreKind, L: DocumentLayer> TargetKind for KeyedKind<K, L> {
     }
 
     fn copy_name(&self, naming: &Naming<'_>, table: &str, _topic: &str) -> Option<String> {
+        // A table that appears only inside other tables' documents has no place of its own.
         if DocumentOutline::parse(setting(naming.shown, DOCUMENTS)).ok()?.is_only_nested(table) {
             return None;
         }
@@ -198,7 +202,8 @@ impl<K: StoreKind, L: DocumentLayer> TargetKind for KeyedKind<K, L> {
     }
 
     fn admit(&self, request: &DestinationRequest, _: &AllowedPaths) -> CommandResult<Login> {
-        // A URL from the console may lack the scheme, because the chosen form already names the product.
+        // A URL from the console may lack the scheme, because the chosen form already names the
+        // product.
         let text = request.url.trim();
         let url = match self.schemes().iter().any(|prefix| text.starts_with(prefix)) {
             true => Self::parse_url(text)?,

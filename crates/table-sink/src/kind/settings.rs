@@ -1,4 +1,8 @@
-//! The settings that all stores share, and the way from a configuration to a store.
+//! Defines the settings that all stores share, and creates a store from a sink's configuration.
+//!
+//! The connector has a parsed `Config`, and uses `StoreSettings::read`. A plan and `verify` have
+//! plain `Settings`, possibly with masked secrets, and use `StoreSettings::of_sink`. A `Host` is
+//! the Highwater server, whose allow-list limits the URLs that a sink may contact.
 
 use std::marker::PhantomData;
 
@@ -62,8 +66,8 @@ pub(super) struct StoreSettings<K> {
 }
 
 impl<K: StoreKind> StoreSettings<K> {
-    /// Reads the address and the login. Without a `server`, no allow-list applies, because a command
-    /// runs with its user's own rights.
+    /// Reads the address and the login. Without a `server`, no allow-list applies, because a
+    /// command runs with its user's own rights.
     pub(super) fn read(config: Config, server: Option<&Host>) -> Result<Self, Problem> {
         let url = StoreUrl::parse(K::PROFILE.schemes, config.text(URL))
             .map_err(|cause| Problem::new(URL, cause))?;
@@ -89,7 +93,8 @@ impl<K: StoreKind> StoreSettings<K> {
         Ok(Self { config, access, server: server.cloned(), kind: PhantomData })
     }
 
-    /// Does what [`Self::read`] does for a sink's whole configuration, and ignores the worker's keys.
+    /// Parses a sink's whole configuration, and passes it to [`Self::read`]. Of the worker's own
+    /// keys only `name` is kept, under which the store has the sink's state.
     pub(super) fn of_sink(values: &Settings, server: Option<&Host>) -> CommandResult<Self> {
         let definition = definition::<K>();
         let mut own = values.clone();
@@ -110,7 +115,8 @@ impl<K: StoreKind> StoreSettings<K> {
     }
 }
 
-/// Creates a store that only names places, and must not be contacted. A new sink has no URL yet.
+/// Creates a store that serves only to name a table's index or keys. Its address is a dummy,
+/// because a new sink has no URL yet.
 pub(super) fn open_offline<K: StoreKind>(values: &Settings) -> Option<K::Store> {
     let config = ConfigDef::new(K::PROFILE.keys.to_vec()).parse_known(values).ok()?;
     let access = Access {
@@ -146,12 +152,14 @@ fn pem(config: &Config, setting: &'static str) -> Option<Pem> {
     Some(Pem { setting, place: PemPlace::Text(config.given(setting)?.into()) })
 }
 
+/// Converts a connector's JSON configuration to texts, and leaves out null values.
 pub(super) fn settings_of(config: &Value) -> Settings {
     let members = config.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
     members.map(|(key, value)| (key.clone(), plain(value))).collect()
 }
 
-/// Returns a part of the login whose value only the server knows, because it is masked or a reference.
+/// Returns the name of a connection setting whose value only the server knows, because it is masked
+/// or a reference such as `${env:NAME}`.
 pub(super) fn concealed_key(values: &Settings) -> Option<&'static str> {
     let mut keys = ACCESS_KEYS.iter().map(|key| key.name);
     keys.find(|key| values.get(*key).is_some_and(|value| value == MASK || is_reference(value)))

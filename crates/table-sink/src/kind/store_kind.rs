@@ -1,4 +1,11 @@
-//! What a store tells about itself.
+//! The trait that describes one product, such as Redis, as a kind of destination.
+//!
+//! `KeyedStore` has the operations of a running sink. `StoreKind` adds the product's names, URLs
+//! and settings, and the checks of a *plan*, which runs before a sink is created or changed.
+//!
+//! A plan calls `open`, `check_tables`, `check_server` and `existing_data`, and for a new sink also
+//! `inherited_data`. These write nothing. `adopt` follows once the sink exists. A table's *address*
+//! is its index or its form of keys. A `Host` is the Highwater server, as opposed to the product's.
 
 use async_trait::async_trait;
 use highwater_connector::internal::{AttemptContent, SampleRow};
@@ -27,21 +34,24 @@ pub trait StoreKind: Send + Sync + 'static {
     /// Returns its form in the console, with the keys that it has in a pipeline file.
     fn form() -> Form;
 
-    /// Reads its own settings. The allow-list has accepted `access`.
+    /// Creates a store from the product's own settings, without connecting. In a server, `access`
+    /// has passed the check against `worker.allowed_urls`.
     ///
     /// # Errors
     /// If a setting, or the path of the URL, is invalid.
     fn open(config: &Config, access: Access) -> Result<Self::Store, Problem>;
 
-    /// Gives a new store the server in which it runs. A command has none.
+    /// Gives a new store the Highwater server in which it runs. It is not called in a command.
     fn note_server(_store: &mut Self::Store, _server: &Host) {}
 
-    /// Returns an invalid setting that only the server can find, because a plan does not know secrets.
+    /// Validates the settings that need secrets. Only the Highwater server calls this, because a
+    /// plan does not know them.
     fn problem(_store: &Self::Store, _config: &Config) -> Option<Problem> {
         None
     }
 
-    /// Returns what a sink keeps in the store. The `settings` are not validated, and lack their defaults.
+    /// Returns what a sink keeps in the store. The `settings` are not validated, and lack their
+    /// defaults.
     fn contents(_settings: &Settings) -> Contents {
         Contents::Rows
     }
@@ -58,7 +68,8 @@ pub trait StoreKind: Send + Sync + 'static {
         Ok(())
     }
 
-    /// Checks the login and the server's configuration for a plan, and writes nothing. Returns warnings.
+    /// Checks the login and the product's configuration for a plan, and writes nothing. Returns
+    /// warnings.
     async fn check_server(store: &mut Self::Store) -> Result<Vec<String>>;
 
     /// Names some data at a table's address that a first copy would replace or remove, as in "key
@@ -77,18 +88,20 @@ pub trait StoreKind: Send + Sync + 'static {
         }
     }
 
-    /// Names some data that [`Self::existing_data`] omits because the connector's name has a right to it,
-    /// although another program may have written it since. By default there is none.
+    /// Names some data that [`Self::existing_data`] omits because the connector's name has a right
+    /// to it, although another program may have written it since. By default there is none.
     async fn inherited_data(_store: &mut Self::Store, _table: &Table) -> Result<Option<String>> {
         Ok(None)
     }
 
-    /// Takes over a table's existing data before the sink runs, with the operator's consent (rule R15).
+    /// Takes over a table's existing data before the sink runs, with the operator's consent (rule
+    /// R15).
     async fn adopt(_store: &mut Self::Store, _table: &Table) -> Result<()> {
         Ok(())
     }
 
-    /// Removes what the server itself keeps for a stopped sink that is being removed. The documents stay.
+    /// Removes what the Highwater server keeps for a stopped sink that is being removed. The
+    /// documents stay.
     async fn forget(_sink: &str, _server: &Host) -> Result<()> {
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! A setting that gives some tables a text each. No I/O.
+//! Parses a setting that maps tables to texts, such as `{"orders": "order:{id}"}`. No I/O.
 
 use std::collections::BTreeMap;
 
@@ -25,8 +25,8 @@ impl TableMap {
         Ok(Self { key, entries })
     }
 
-    /// Returns the text for a qualified name. The entry that names most of its parts wins, and
-    /// then the one that has its case.
+    /// Returns the text for a qualified name. If several entries match, `shop.orders` wins over
+    /// `orders`, and then an exact match over one that differs in case.
     pub fn get(&self, table: &str) -> Option<&str> {
         let matching = self.entries().filter(|(entry, _)| names_table(entry, table));
         let best = matching.max_by_key(|(entry, _)| {

@@ -8,6 +8,8 @@
 //! 4. `use_consent` adopts the data that the operator has agreed to overwrite, once the sink exists.
 //!
 //! A *stored* sink is one that the server already has, so that the plan is an edit.
+//! `Contents::Nothing` is `mode: invalidate`, which stores no rows, and therefore needs no rights
+//! and no consent.
 
 use std::marker::PhantomData;
 
@@ -74,7 +76,8 @@ impl<K: StoreKind, L: DocumentLayer> StoreTarget<K, L> {
         settings.open().map_err(|problem| invalid(&[problem]))
     }
 
-    /// Rejects the edits with which a stored sink cannot continue, and plans what the others need.
+    /// Rejects a change of a stored sink's mode or starting point, and schedules a rebuild if its
+    /// expiry changes.
     async fn review_edit(api: &dyn Server, draft: &mut Draft, after: &Value) -> CommandResult<()> {
         let Some(before) = Client::new(api).config(&draft.sink).await? else { return Ok(()) };
         check_contents::<K>(&settings_of(&before), &settings_of(after))?;
@@ -94,8 +97,8 @@ impl<K: StoreKind, L: DocumentLayer> StoreTarget<K, L> {
     }
 }
 
-/// Gives a schema to each table of the documents, without the source's catalog. Fails if the source's list
-/// of tables does not decide it, because the sink would find no table of such a name.
+/// Gives a schema to each table of the documents, without the source's catalog. Fails if the
+/// source's list of tables does not decide it, because the sink would find no table of such a name.
 fn with_schemas(written: DocumentOutline, source: &Value) -> CommandResult<DocumentOutline> {
     if let Some(schema) = only_schema(source["table.include.list"].as_str().unwrap_or_default()) {
         return Ok(written.in_schema(&schema));
@@ -121,8 +124,8 @@ fn only_schema(table_list: &str) -> Option<String> {
 }
 
 /// Returns the setting that a key of a pipeline file stands for.
-fn setting_of<K: StoreKind>(member: &str) -> Option<&'static str> {
-    K::form().file_keys.iter().find(|(own, _)| *own == member).map(|(_, key)| *key)
+fn setting_of<K: StoreKind>(file_key: &str) -> Option<&'static str> {
+    K::form().file_keys.iter().find(|(own, _)| *own == file_key).map(|(_, key)| *key)
 }
 
 /// Rejects a change between keeping rows and only deleting keys.
@@ -209,6 +212,8 @@ impl<K: StoreKind, L: DocumentLayer> Target for StoreTarget<K, L> {
         }
         self.planned = planned_tables(api, draft, &sink).await?;
 
+        // The user may leave out schemas and join columns in `documents`. The sink gets the
+        // completed form.
         let written = DocumentOutline::of_sink(&sink);
         if written.roots.is_empty() {
             return Ok(());
@@ -234,6 +239,7 @@ impl<K: StoreKind, L: DocumentLayer> Target for StoreTarget<K, L> {
     }
 
     async fn check_sink(&mut self, api: &dyn Server, draft: &Draft) -> CommandResult<()> {
+        // An earlier check's step must not run if this one returns early.
         self.succession = None;
         draft.validate_sink(api).await?;
 
@@ -242,8 +248,9 @@ impl<K: StoreKind, L: DocumentLayer> Target for StoreTarget<K, L> {
         values.extend(self.login_settings());
         let contents = K::contents(&values);
         if let Some(key) = concealed_key(&values) {
-            // A masked or referenced secret keeps this process from logging in. That is acceptable for an
-            // edit without tables to place, because the server's validation has already logged in.
+            // A masked or referenced secret keeps this process from logging in. That is acceptable
+            // for an edit without tables to place, because the server's validation has already
+            // logged in.
             if draft.stored_sink.is_some() && self.planned.is_none() {
                 return Ok(());
             }
@@ -261,6 +268,8 @@ impl<K: StoreKind, L: DocumentLayer> Target for StoreTarget<K, L> {
             operator.warn(&warning);
         }
 
+        // This precedes the early return below, because an earlier connector's rights must end even
+        // if the tables are unknown.
         let age = if draft.stored_sink.is_none() { SinkAge::New } else { SinkAge::Stored };
         let is_new_copy = age == SinkAge::New && contents != Contents::Nothing;
         if is_new_copy {

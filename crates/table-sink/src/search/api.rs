@@ -1,4 +1,8 @@
-//! Sends JSON to a search server, and classifies its responses.
+//! Sends JSON to OpenSearch or Meilisearch, and classifies the responses.
+//!
+//! A failed connection or a denial of access is an error at once. Any other status is a `Reply`,
+//! which the caller inspects. Errors must not show a password or an unmarked row value, although a
+//! server's message can quote both.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -23,7 +27,8 @@ pub use highwater_net::http::Method;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const RESPONSE_TIMEOUT: Duration = Duration::from_mins(2);
-/// Meilisearch closes a connection after 5 idle seconds, which would fail a request sent at that moment.
+/// Meilisearch closes a connection after 5 idle seconds, which would fail a request sent at that
+/// moment.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_RESPONSE_BYTES: usize = 128 << 20;
 const MAX_MESSAGE_CHARS: usize = 400;
@@ -152,6 +157,7 @@ pub struct Api {
     product: &'static str,
     access: Access,
     authorization: Option<HeaderValue>,
+    /// The connection pool. `None` before the first request, and after it has been discarded.
     client: Mutex<Option<reqwest::Client>>,
 }
 
@@ -226,7 +232,7 @@ impl Api {
                 StatusCode::TOO_MANY_REQUESTS if backoff.attempts() < MAX_BUSY_RETRIES => {
                     backoff.wait().await;
                 }
-                // A read-only index has the status of a missing privilege.
+                // OpenSearch also answers 403 for a read-only index, which is no denial of access.
                 StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN
                     if reply.cause().code != "cluster_block_exception" =>
                 {
@@ -237,6 +243,7 @@ impl Api {
         }
     }
 
+    /// Sends one request. `body` has the content type and the content.
     async fn exchange(
         &self,
         method: &Method,
@@ -257,10 +264,12 @@ impl Api {
         let response = http::read_response(response, MAX_RESPONSE_BYTES).await;
         let (status, body) = match response.map_err(|error| self.transport_error(error))? {
             Some(response) => (response.status(), response.into_body()),
+            // The response exceeds the limit. As for a request that is too large, the caller must
+            // ask for less.
             None => (StatusCode::PAYLOAD_TOO_LARGE, Bytes::new()),
         };
-        // Meilisearch can reject a request before it has read the body. It then keeps the connection
-        // open, but answers no further request on it.
+        // Meilisearch can reject a request before it has read the body. It then keeps the
+        // connection open, but answers no further request on it, so the pool is discarded.
         if has_body && !status.is_success() {
             *self.pool() = None;
         }
@@ -280,6 +289,7 @@ impl Api {
 
         let tls = match self.access.tls.as_ref().map(ClientTls::config) {
             Some(config) => config,
+            // The builder needs TLS settings even for an `http` URL. These trust no server.
             None => client_config(Verification::Full(RootCertStore::empty()), None)
                 .map_err(|error| error.to_string()),
         };
@@ -319,7 +329,7 @@ pub fn access_denied(what: String) -> ConnectorError {
     ConnectorError { remedy: remedy.to_owned(), ..error }
 }
 
-/// Returns a path without its query, and without the later segments, which can have a row's key.
+/// Returns the first three segments of a path, for messages. The rest can have a row's key.
 fn route(path: &str) -> &str {
     let path = path.split_once('?').map_or(path, |(path, _)| path);
     path.match_indices('/').nth(3).map_or(path, |(at, _)| &path[..at])

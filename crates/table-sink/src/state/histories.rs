@@ -1,4 +1,5 @@
-//! Lists histories for the tests of sinks that store a state of their own.
+//! Lists sequences of events for tests. A sink that stores its own form of `CopyState` applies each
+//! sequence to both, and compares the outcomes.
 
 use super::{CopyEvent, Defect};
 use crate::event::Gap;
@@ -16,6 +17,8 @@ pub fn short_histories() -> Vec<Vec<CopyEvent>> {
         CopyEvent::PositionChanged,
     ];
 
+    // This is a breadth-first search, with `all` as its queue. It is sorted by length, so the first
+    // sequence of full length ends the loop.
     let mut all = vec![Vec::new()];
     let mut next = 0;
     while all[next].len() < MAX_LENGTH {

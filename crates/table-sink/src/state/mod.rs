@@ -1,10 +1,12 @@
 //! Tracks why a copy may differ from its table, and whether a snapshot may remove rows. No I/O.
 //!
-//! A *defect* is such a reason. The end of a snapshot repairs the defects from before its beginning, and
-//! removes the rows that it has not delivered. A snapshot that may have lost a record is abandoned, and does
-//! neither. If the *guard on removals* objects to a removal, the rows are *kept* and reported.
+//! A *defect* is such a reason. The end of a snapshot repairs the defects from before its
+//! beginning, and removes the rows that it has not delivered. A snapshot that may have lost a
+//! record is abandoned, and does neither. If the *guard on removals* objects to a removal, the rows
+//! are *kept* and reported.
 //!
-//! A sink commits the state with its checkpoint. Its JSON is a stored format: fields may only be added.
+//! A sink commits the state with its checkpoint. Its JSON is a stored format: fields may only be
+//! added.
 
 mod histories;
 #[cfg(test)]
@@ -16,7 +18,10 @@ use serde::{Deserialize, Serialize};
 pub use self::histories::short_histories;
 use crate::event::Gap;
 
-/// A reason why a copy may differ from its table. Of several, the one that is declared last is kept.
+/// A reason why a copy may differ from its table.
+///
+/// The order of the variants matters. Of several defects only the last declared is kept, and it
+/// decides the warning and whether the sink requests a snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Defect {
@@ -43,9 +48,10 @@ pub enum CopyEvent {
     Gap(Gap),
     /// The copy has got a defect. A running snapshot may have read the affected rows already.
     Damaged(Defect),
-    /// An update lacked values, and the copy lacks its row. A running snapshot has yet to read that row.
+    /// An update lacked values, and the copy lacks its row. A running snapshot has yet to read that
+    /// row.
     RowNotFound,
-    /// The sink continues at another place, so a running snapshot may lack rows.
+    /// The sink continues at another position in the trail, so a running snapshot may lack rows.
     PositionChanged,
 }
 
@@ -78,8 +84,8 @@ impl CopyState {
                 }
             }
             CopyEvent::Gap(Gap::SkippedChange) | CopyEvent::Damaged(Defect::SkippedChange) => {
-                // A running snapshot's earlier defect is dropped. Otherwise it would cause another snapshot,
-                // which would meet the same bad record.
+                // The defect that the running snapshot was to repair is dropped. It could outrank
+                // `SkippedChange` and cause another snapshot, which would meet the same bad record.
                 self.defect = self.lasting_defect();
                 self.abandon_snapshot_with(Defect::SkippedChange);
             }
@@ -91,6 +97,7 @@ impl CopyState {
             CopyEvent::PositionChanged if self.is_reading() => {
                 self.abandon_snapshot_with(Defect::SkippedChange);
             }
+            // A caller that knows of skipped records reports them with another event.
             CopyEvent::PositionChanged => {}
         }
     }
@@ -134,7 +141,8 @@ impl CopyState {
         }
     }
 
-    /// Adds a defect after a loss of records. The running snapshot's end would treat a lost row as deleted.
+    /// Adds a defect after a loss of records. The running snapshot's end would treat a lost row as
+    /// deleted.
     fn abandon_snapshot_with(&mut self, defect: Defect) {
         self.snapshot = None;
         self.add_lasting_defect(defect);
