@@ -20,8 +20,8 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A connection that is opened at its first use. A clone has its own.
 ///
-/// It never reconnects, because a transaction's `WATCH` would be lost unnoticed. After an error it can
-/// be inside a transaction, so its owner must be dropped.
+/// It never reconnects, because a transaction's `WATCH` would be lost unnoticed. After an error it
+/// can be inside a transaction, so its owner must be dropped.
 pub(crate) struct LazyConnection {
     settings: Arc<RedisSettings>,
     connection: Option<Connection>,
@@ -51,6 +51,7 @@ impl Clone for LazyConnection {
 pub(crate) struct Connection {
     address: String,
     client: MultiplexedConnection,
+    /// The task that reads and writes the socket for `client`.
     socket_task: JoinHandle<()>,
 }
 
@@ -76,16 +77,18 @@ impl Connection {
             .map_err(|error| error.to_string())?;
         socket.set_nodelay(true).map_err(|error| error.to_string())?;
         match &access.tls {
-            Some(tls) => Self::over(access, tls.encrypt(&access.host, socket).await?).await,
-            None => Self::over(access, socket).await,
+            Some(tls) => Self::over_stream(access, tls.encrypt(&access.host, socket).await?).await,
+            None => Self::over_stream(access, socket).await,
         }
     }
 
-    async fn over<S>(access: &Access, stream: S) -> Result<Self, String>
+    /// Starts the client on a plain or encrypted socket.
+    async fn over_stream<S>(access: &Access, stream: S) -> Result<Self, String>
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
-        // With these options the client sends nothing by itself, so that all replies are converted alike.
+        // The library must send no command by itself, or its errors would bypass `parse`.
+        // `await_reply` applies the timeout.
         let info = RedisConnectionInfo::default().set_skip_set_lib_name();
         let config = AsyncConnectionConfig::new().set_response_timeout(None);
         let (client, driver) = MultiplexedConnection::new_with_config(&info, stream, config)
@@ -123,7 +126,8 @@ impl Connection {
         parse(self.send(command).await?)
     }
 
-    /// Runs a command that a service may have removed, or the user may not run. Then it returns `None`.
+    /// Runs a command that a service may have removed, or the user may not run. Then it returns
+    /// `None`.
     pub(crate) async fn query_if_allowed<T: FromRedisValue>(
         &mut self,
         command: &Cmd,
@@ -140,12 +144,14 @@ impl Connection {
         parse(Value::Array(await_reply(&self.address, request).await?))
     }
 
-    /// Checks that the server would accept these commands, without running them. It checks permissions
-    /// when it queues a transaction's commands. The connection stays usable after a rejection.
+    /// Checks that the server would accept these commands, without running them. It checks
+    /// permissions when it queues a transaction's commands. The connection stays usable after a
+    /// rejection.
     pub(crate) async fn rehearse(&mut self, mut commands: Pipeline) -> Result<()> {
         self.query::<()>(&redis::cmd("MULTI")).await?;
         match self.query_all(commands.cmd("DISCARD")).await {
-            // Full memory passes, and must not prevent an edit of the pipeline.
+            // Full memory is temporary and is no missing permission, so it must not prevent an edit
+            // of the pipeline.
             Err(full) if full.code == error::MEMORY_FULL => Ok(()),
             result => result,
         }
@@ -185,6 +191,7 @@ fn no_reply(waited: Duration) -> String {
     format!("no reply within {} s", waited.as_secs())
 }
 
+/// Converts a reply. An error reply, even inside an array, becomes the sink's error.
 fn parse<T: FromRedisValue>(reply: Value) -> Result<T> {
     let reply = reply.extract_error().map_err(|reply| {
         error::from_reply(reply.code().unwrap_or_default(), reply.detail().unwrap_or_default())

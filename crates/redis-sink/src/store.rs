@@ -1,12 +1,13 @@
 //! `mode: copy`, which keeps each row as a JSON string under its own key.
 //!
-//! Writes are collected, and sent as one fenced transaction at a commit, before a read, or when they reach
-//! `TRANSACTION_BYTES`. `Space::Rows` is the rows' keys. `Space::Unconfirmed`, the ids that a running snapshot
-//! has yet to deliver, is one Redis set for each table.
+//! Writes are collected, and sent as one fenced transaction at a commit, before a read, or when
+//! they reach `TRANSACTION_BYTES`. `Space::Rows` is the rows' keys. `Space::Unconfirmed`, the ids
+//! that a running snapshot has yet to deliver, is one Redis set for each table.
 //!
-//! Other programs share the database, so a table's keys are *reserved* for this connector before the first
-//! write. A table's *instance* is a text whose change makes the sink read the table again. Here it is the
-//! number of *eviction periods*, which rises whenever a check finds a policy that can evict any key.
+//! Other programs share the database, so a table's keys are *reserved* for this connector before
+//! the first write. A table's *instance* is a text whose change makes the sink read the table
+//! again. Here it is the number of *eviction periods*, which rises whenever a check finds a policy
+//! that can evict any key.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -27,18 +28,19 @@ use crate::scan::{self, KeyFinder};
 use crate::server::{self, Eviction, ValueLimit};
 use crate::settings::RedisSettings;
 
-/// The size at which waiting writes are sent without a commit. The server holds a whole transaction in
-/// its memory, and its other clients wait while it runs.
+/// The size at which waiting writes are sent without a commit. The server holds a whole transaction
+/// in its memory, and its other clients wait while it runs.
 const TRANSACTION_BYTES: usize = 1 << 20;
 
-/// The smallest `proto-max-bulk-len` that Redis allows. A write of at most this length is never reported
-/// as a rejected row.
+/// The smallest `proto-max-bulk-len` that Redis allows. A write of at most this length is sent
+/// without asking for the server's limits.
 const ALWAYS_ACCEPTED_BYTES: usize = 1 << 20;
 
 /// The most keys that one command reads, which limits the size of its reply.
 const KEYS_PER_READ: usize = 500;
 
-/// The sink asks for each table's instance in turn. One check of the eviction policy answers them all.
+/// The sink asks for each table's instance in turn. One check of the eviction policy answers them
+/// all.
 const EVICTION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 const CHOOSE_TEMPLATE: &str = "give the table another template in the destination's keys";
@@ -51,10 +53,12 @@ pub struct RedisStore {
     pub(crate) connection: LazyConnection,
     pub(crate) bookkeeping: Bookkeeping,
     finder: KeyFinder,
-    /// The writes that wait for the commit, so that a batch and its state usually share one transaction.
+    /// The writes that wait for the commit, so that a batch and its state usually share one
+    /// transaction.
     waiting: Pipeline,
     waiting_bytes: usize,
-    /// The keys of removed tables. They stay reserved until the commit, when all of them are deleted.
+    /// The forms of the keys of removed tables. The sink deletes those keys after `remove`, so
+    /// their reservations end only at the next commit.
     to_release: Vec<IdFormat>,
     /// A count that has risen whenever the server may have evicted rows, as of the last check.
     eviction_periods: u64,
@@ -99,8 +103,8 @@ impl RedisStore {
         Ok(connection)
     }
 
-    /// Fails while the server may evict rows. It then records that, so that all tables are read again
-    /// once the policy is corrected.
+    /// Fails while the server may evict rows. It then records that, so that all tables are read
+    /// again once the policy is corrected.
     async fn require_safe_eviction(&mut self) -> Result<()> {
         let connection = self.connection.get().await?;
         if let Eviction::AllKeys(policy) = server::eviction(connection).await? {
@@ -134,8 +138,8 @@ impl RedisStore {
         self.finder.first_match(self.connection.get().await?, ids).await
     }
 
-    /// Reserves a table's keys at their first use, unless another program has some. No plan has seen a
-    /// table that the source creates later, or the keys that were written since the plan.
+    /// Reserves a table's keys at their first use, unless another program has some. The plan's
+    /// check is not enough, because tables and keys can be created after it.
     async fn reserve(&mut self, table: &Table) -> Result<Opened> {
         let ids = &table.address.ids;
         // A table that is removed and opened again before the commit keeps its reservation.
@@ -162,12 +166,14 @@ impl RedisStore {
         }
     }
 
-    /// Asks for the server's limit if a write could exceed it. An administrator can change it at any time.
+    /// Asks for the server's limit if a write could exceed it. An administrator can change it at
+    /// any time.
     async fn value_limit_if_needed(&mut self, writes: &[Write]) -> Result<Option<ValueLimit>> {
         if writes.iter().all(|write| longer_of_id_and_document(write) <= ALWAYS_ACCEPTED_BYTES) {
             return Ok(None);
         }
         let limit = server::value_limit(self.connection.get().await?).await?;
+        // The floor keeps a small row's outcome independent of the other rows in its batch.
         Ok(Some(ValueLimit { bytes: limit.bytes.max(ALWAYS_ACCEPTED_BYTES), ..limit }))
     }
 
@@ -255,6 +261,7 @@ impl KeyedStore for RedisStore {
     }
 
     async fn commit(&mut self, state: &str) -> Result<()> {
+        // `change_owners` first sends the waiting deletes, so no key outlives its reservation.
         for ids in std::mem::take(&mut self.to_release) {
             self.change_owners(ids.prefix(), |owners, sink| owners.release(sink, &ids)).await?;
         }
@@ -268,7 +275,8 @@ impl KeyedStore for RedisStore {
         for keys in ids.chunks(KEYS_PER_READ) {
             let values: Vec<Option<Vec<u8>>> =
                 connection.query(redis::cmd("MGET").arg(keys)).await?;
-            // A value that is not UTF-8 becomes an empty text, which the sink treats as a damaged row.
+            // A value that is not UTF-8 becomes an empty text, which the sink treats as a damaged
+            // row.
             documents.extend(
                 values
                     .into_iter()

@@ -1,9 +1,9 @@
 //! The parts of a selection that only a destination with `mode: events` has. No I/O.
 //!
-//! The setting `when` chooses the operations and changed columns that are sent for each table. A table
-//! *waits* while a pending review keeps its records from the sink. A *gap* is a record that tells the sink
-//! that it has not received some changes. The changes of a waiting table are reported by a gap, and so is a
-//! change for which a shaping rule fails.
+//! The setting `when` chooses the operations and changed columns that are sent for each table. A
+//! table *waits* while a pending review keeps its records from the sink. A *gap* is a record that
+//! tells the sink that it has not received some changes. The changes of a waiting table are
+//! reported by a gap, and so is a change for which a shaping rule fails.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -21,10 +21,12 @@ use super::{Selection, Selector};
 /// One task's `when` rules, and the losses that it has already reported.
 pub(super) struct EventSelection {
     when: When,
+    /// Builds the gap records.
     shaper: TrailShaper,
     /// The other names of each table version and its columns, such as those before a rename.
     aliases: HashMap<TableKey, Option<Aliases>>,
-    /// The warning for each table whose latest update lacked an old value that `when` needs.
+    /// The warning for each table with an update that lacked an old value that `when` needs. Such
+    /// an update is sent, because `when` cannot decide it.
     undecided: BTreeMap<String, String>,
     /// The ids of the waiting tables that have had a gap for their changes in this run.
     reported_changes: BTreeSet<String>,
@@ -56,7 +58,8 @@ impl EventSelection {
         self.aliases.clear();
     }
 
-    /// Returns false for a change that `when` leaves out.
+    /// Returns false for a change that `when` leaves out. Also updates the table's warning in
+    /// `undecided`.
     pub(super) fn shows(
         &mut self,
         selector: &Selector,
@@ -69,7 +72,8 @@ impl EventSelection {
 
         let entry = self.aliases.entry(decision.table.key());
         let aliases = entry.or_insert_with_key(|key| selector.lineage().aliases(key)).as_ref();
-        // An old row ends the warning, unless it still lacks the value, which the next step checks.
+        // The source logs old rows now, so the warning ends. It is added again below if this old
+        // row lacks the value too.
         if event.envelope.before.is_some() {
             self.undecided.remove(&decision.table.table);
         }
@@ -79,10 +83,11 @@ impl EventSelection {
         self.when.show(event, aliases)
     }
 
-    /// Returns the reason for a gap if the record's table waits, and the loss has not been reported yet.
+    /// Returns the reason for a gap if the record's table waits, and the loss has not been reported
+    /// yet.
     ///
-    /// A gap for every row would slow the other tables down, so each table gets one for its changes and
-    /// one for its snapshot rows.
+    /// A gap for every row would slow the other tables down, so each table gets one for its changes
+    /// and one for its snapshot rows.
     pub(super) fn unreported_wait(
         &mut self,
         selector: &Selector,
@@ -113,8 +118,9 @@ impl EventSelection {
         event: &ChangeEvent<'_>,
         error: &ShapeError,
     ) -> Option<LogRecord> {
-        // The record is itself a gap without values. It is passed on, because only its code shows that it
-        // stands for changes. SQL statements are removed from it, because they can quote values.
+        // The record is itself a gap without values. It is passed on, because only its code shows
+        // that it stands for changes. SQL statements are removed from it, because they can quote
+        // values.
         if event.key.is_none() && event.envelope.code.as_deref() == Some(CHANGES_REPLACED) {
             return Some(without_statements(record).unwrap_or_else(|| record.clone()));
         }
