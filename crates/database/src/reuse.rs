@@ -12,7 +12,8 @@ use std::time::{Duration, Instant};
 use crate::keeper::is_same_login;
 use crate::{Address, postgres};
 
-const TICK: Duration = Duration::from_millis(500);
+/// The interval at which idle and broken sessions are closed.
+const EXPIRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The time after which a session that no step holds is closed.
 const MAX_IDLE: Duration = Duration::from_secs(5);
@@ -34,6 +35,7 @@ struct SharedSession {
 }
 
 impl SharedSession {
+    /// Returns true if a step uses the session. The list itself has one reference.
     fn is_held(&self) -> bool {
         Arc::strong_count(&self.prepared) > 1
     }
@@ -54,7 +56,7 @@ pub async fn reusing_sessions<T>(work: impl Future<Output = T>) -> T {
     let with_expiry = async {
         let mut work = std::pin::pin!(work);
         loop {
-            match tokio::time::timeout(TICK, &mut work).await {
+            match tokio::time::timeout(EXPIRY_INTERVAL, &mut work).await {
                 Ok(outcome) => return outcome,
                 Err(_) => SESSIONS.with(|all| close_unusable(&mut all.borrow_mut())),
             }
@@ -63,6 +65,7 @@ pub async fn reusing_sessions<T>(work: impl Future<Output = T>) -> T {
     SESSIONS.scope(RefCell::default(), with_expiry).await
 }
 
+/// Closes the sessions that no step holds, and that are broken or have been idle for too long.
 fn close_unusable(all: &mut Vec<SharedSession>) {
     for shared in all.iter_mut().filter(|shared| shared.is_held()) {
         shared.held_at = Instant::now();

@@ -64,7 +64,10 @@ impl Service {
             AND relname IN ('migrations', 'schema_migrations')))";
 
     /// A condition on `pg_roles r` for the roles that the session's user, who is no superuser, lacks
-    /// but may grant to itself. From PostgreSQL 16, `CREATEROLE` alone does not allow that.
+    /// but may grant to itself. That needs the role's `ADMIN OPTION`, membership in
+    /// `rds_superuser`, or `CREATEROLE` before PostgreSQL 16.
+    ///
+    /// A role that is itself a member of the user is left out, because the grant would be circular.
     pub const IS_GRANTABLE_ROLE: &str = "(NOT pg_has_role(r.oid, 'USAGE') AND NOT r.rolsuper
         AND r.rolname !~ '^(pg_|supabase_)' AND EXISTS (SELECT FROM pg_roles me
             WHERE me.rolname = current_user AND me.rolinherit AND NOT pg_has_role(r.oid, me.oid, 'MEMBER')

@@ -1,4 +1,7 @@
-//! Signs the token for one connection.
+//! Signs the token that replaces the password in one IAM login to Amazon RDS.
+//!
+//! Each new connection gets its own token. The process's policy must first allow the database, and
+//! the *credential service* or the file that supplies the AWS credentials.
 
 use std::collections::HashMap;
 use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
@@ -23,7 +26,7 @@ pub const IAM_REMEDY: &str = "enable IAM authentication on the instance, and all
 const SERVICE_TIMEOUT: Duration = Duration::from_secs(4);
 const MAX_RESPONSE_BYTES: usize = 64 << 10;
 
-/// The number of kept signers at which all are dropped.
+/// The size at which the cache of signers is emptied, so that rotated keys do not accumulate.
 const MAX_SIGNERS: usize = 256;
 
 /// Everything that a server must allow for an IAM login.
@@ -88,7 +91,8 @@ impl IamLogin {
             }
         }
 
-        // Only keys depend on the password, and they use neither a service nor a file.
+        // The password is not needed here. Only access keys fail without it, and they use neither a
+        // service nor a file.
         if let Ok(credentials) = self.credentials("") {
             needs.urls.extend(credentials.endpoint(&NAMES).map(|(_, url)| url.to_owned()));
             needs.token_file = credentials.token_file().map(str::to_owned);

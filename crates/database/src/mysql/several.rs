@@ -17,13 +17,15 @@ const COM_SET_OPTION: u8 = 27;
 /// `max_allowed_packet`.
 const MAX_REQUEST: usize = 32 << 10;
 
-/// The round trips that allow several statements, and forbid them again.
+/// The round trips that allow several statements, and forbid them again. Joining this many queries,
+/// or fewer, saves nothing.
 const OPTION_TRIPS: usize = 2;
 
 /// Joins statements into requests of at most `limit` bytes. A longer statement is sent alone.
 pub fn join_statements<'a>(statements: &[&'a str], limit: usize) -> Vec<Cow<'a, str>> {
     let mut requests = Vec::<Cow<'a, str>>::new();
     for sql in statements {
+        // The comparison is strict, because the semicolon takes a byte.
         match requests.last_mut().filter(|request| request.len() + sql.len() < limit) {
             Some(request) => request.to_mut().extend([";", *sql]),
             None => requests.push(Cow::Borrowed(sql)),
@@ -55,12 +57,15 @@ impl Connection {
         queries: &[String],
         take: &mut impl FnMut(usize, Bytes) -> ControlFlow<()>,
     ) -> Result<usize, ClientError> {
-        // The option is on only for this call, because other statements contain the text of users.
+        // The option is on only for this call, because other statements contain text from users.
         let is_joined = queries.len() > OPTION_TRIPS && self.allow_several_statements(true).await?;
         let texts: Vec<_> = queries.iter().map(String::as_str).collect();
 
+        // With a limit of 0, each query is a request of its own.
+        let limit = if is_joined { MAX_REQUEST } else { 0 };
+
         let mut completed = 0;
-        for request in join_statements(&texts, if is_joined { MAX_REQUEST } else { 0 }) {
+        for request in join_statements(&texts, limit) {
             match self.read_results(&request, &mut completed, take).await {
                 Ok(()) => {}
                 Err(ClientError::Server(..)) => break,
@@ -86,6 +91,7 @@ impl Connection {
 
         let mut results = vec![Vec::new(); completed];
         for (index, row) in encoded {
+            // The rejected query may have sent some rows before its error. They are dropped.
             if let Some(rows) = results.get_mut(index) {
                 rows.push(text_row(&row)?);
             }

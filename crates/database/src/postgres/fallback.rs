@@ -1,4 +1,7 @@
-//! The unencrypted connections of `sslmode=prefer`: when they are opened, and the warning about them.
+//! Logs in to PostgreSQL, and tracks the connections of `sslmode=prefer` that lack TLS.
+//!
+//! A *fallback* is a connection that is unencrypted although its server offers TLS. The warning
+//! lasts while such a connection is open, and until a later login needs no fallback.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
@@ -23,6 +26,7 @@ pub(super) struct Fallback {
 /// The fallbacks of a login and its clones.
 #[derive(Default)]
 pub(super) struct Fallbacks {
+    /// Oldest first. An entry lives while its connection or `newest` holds it.
     all: Vec<Weak<Fallback>>,
     /// Set if the newest connection fell back. It keeps the warning between brief connections.
     newest: Option<Arc<Fallback>>,
@@ -35,6 +39,7 @@ impl Fallbacks {
     fn note_login(&mut self, fallback: Option<Arc<Fallback>>) {
         self.all.retain(|earlier| earlier.strong_count() > 0);
         if let Some(fallback) = &fallback {
+            // Only the first fallback is logged, so that reconnections do not fill the log.
             if self.all.is_empty() {
                 let cause = &fallback.cause;
                 tracing::warn!(code = code::TLS_HANDSHAKE, cause, "connected without TLS");
@@ -100,6 +105,7 @@ pub async fn log_in<T, E: LoginFailure, F: Future<Output = Result<T, E>>>(
     })
 }
 
+/// Authenticates on one connection. Its fallback is recorded only if the login succeeds.
 async fn attempt<T, E, F: Future<Output = Result<T, E>>>(
     login: &Login,
     transport: Transport,

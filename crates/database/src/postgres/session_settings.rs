@@ -66,6 +66,7 @@ impl SessionSettings {
             startup_settings().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
         let mut pooler = None;
         for row in session.rows(&format!("{SERVER_DEPENDENT_SETTINGS}; {POOLED_PATH}")).await? {
+            // The rows of the two queries differ in width. The second has one only with a pooler.
             match &row[..] {
                 [name, value] => all.push((name.clone(), value.clone())),
                 [path] => pooler = Some(Pooler::with_path(path)),
