@@ -18,7 +18,8 @@ use crate::checks::privileges::{LoginState, writing_accounts};
 
 const DATABASE_OWNER: &str = "SELECT datdba FROM pg_database WHERE datname = current_database()";
 
-/// Has a row if new sessions of a PostgreSQL database are read-only.
+/// Has a row if new sessions of a PostgreSQL database are read-only. The value is stored as it was
+/// typed, so the pattern matches each spelling of true. `setrole` is 0 for all roles.
 const IS_FROZEN: &str = "SELECT 1 FROM pg_db_role_setting JOIN pg_database d ON d.oid = setdatabase, unnest(setconfig) s
     WHERE datname = current_database() AND setrole = 0 AND s ~* '^default_transaction_read_only=(on|t|y|1)'";
 
@@ -78,10 +79,15 @@ impl SqlCutover<'_> {
 
 /// The way to stop the writes to a MySQL or MariaDB database.
 enum MySqlFreeze {
+    /// MySQL's `super_read_only`, for the whole server.
     SuperReadOnly,
+    /// MySQL's option `READ ONLY`, for one database.
     ReadOnlyDatabase,
+    /// MariaDB's `read_only`, for the whole server except its administrators.
     ReadOnly,
+    /// For a managed MariaDB: the accounts that can write are locked.
     AccountLocks,
+    /// For a MariaDB that also has the target: a session holds read locks on the selected tables.
     TableLocks,
 }
 
@@ -127,6 +133,8 @@ pub(super) async fn freezing_postgres(
         statements.push("SET default_transaction_read_only = off;".to_owned());
     }
 
+    // Only the owner may alter the database. The open sessions are ended last, because only a new
+    // session gets the new default.
     statements.extend(owner_grants(database, DATABASE_OWNER).await?.into_iter().map(|it| it + ";"));
     statements.extend(database.rows(ROLE_OVERRIDES).await?.concat());
     statements.extend([
@@ -148,7 +156,8 @@ pub(super) async fn freezing_postgres(
     Ok(statements)
 }
 
-/// Returns the statements after which only the session's user writes to a MySQL database.
+/// Returns the statements after which only the session's user writes to a MySQL database. `old` is
+/// the cut-over's source, and `target` only shows whether both are on one server.
 pub(super) async fn mysql_guard(
     old: &mut Database,
     target: &Database,
@@ -234,6 +243,7 @@ async fn read_only_removal(database: &mut Database) -> Result<Option<String>, Co
 }
 
 /// Returns the statements that let applications write to a database that was frozen or guarded.
+/// That is the `target` of a cut-over when the applications return to their old database.
 pub(super) async fn releasing_sql(target: &mut Database) -> Result<Vec<String>, CommandError> {
     let mut statements = Vec::new();
     if target.engine == Engine::Postgres {

@@ -8,6 +8,10 @@
 //!
 //! The schema comes from the source database or from the definitions that the source's connector reads.
 //! If only the records are available, no schema is copied.
+//!
+//! A `Narrowing` is the part of the source's tables and columns that the sink receives. `Rejected`
+//! is a definition that the copy lacks. It is *essential* if the applications' writes would have
+//! other effects without it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -133,7 +137,7 @@ impl<'a> SqlPromotion<'a> {
         }
     }
 
-    /// Creates the definitions that the source's connector reads, and sets the sequences after the source's.
+    /// Creates the definitions that the source's connector reads, and sets the sequences.
     async fn create_from_connector(
         &self,
         reader: &DefinitionReader,
@@ -156,13 +160,26 @@ impl<'a> SqlPromotion<'a> {
             "the copy does not get the source's triggers, checks, views and routines",
         );
         // Only a full copy has sequences and identities.
-        if !is_set(&sink.config, LEVEL, "full") {
-            return Ok(rejected);
+        if is_set(&sink.config, LEVEL, "full") {
+            rejected.extend(self.set_sequences_from_connector(reader, pipeline, narrowing).await?);
         }
+        Ok(rejected)
+    }
+
+    /// Moves the copy's sequences past the source's. Returns those whose values cannot be read.
+    async fn set_sequences_from_connector(
+        &self,
+        reader: &DefinitionReader,
+        pipeline: &Pipeline,
+        narrowing: &Narrowing,
+    ) -> Result<Vec<Rejected>> {
+        let Pipeline { source, sink, .. } = pipeline;
+        let operator = self.log.operator;
+        let mut rejected = Vec::new();
 
         let mut definitions = reader.read(operator, &source.config, Detail::Tables).await?;
         narrow_definitions(&mut definitions, narrowing);
-        // Such a sequence would start again, and repeat the keys of the copied rows.
+        // A sequence without a value would start again, and repeat the keys of the copied rows.
         for sequence in definitions.sequences.iter().filter(|it| it.counter.next.is_none()) {
             let name = format!("sequence {}", sequence.name.dotted());
             warn_once(self.log, &format!("the source's user cannot read the value of {name}"));
@@ -177,6 +194,7 @@ impl<'a> SqlPromotion<'a> {
         let mut writer = target.connect_writable(self.timeout).await?;
         let mut count = 0_usize;
         for statement in &statements {
+            // The statements are a script for an operator, so its warnings are SQL comments.
             if let Some(comment) = statement.strip_prefix("-- ") {
                 warn_once(self.log, comment);
             } else {
@@ -201,6 +219,7 @@ impl SqlCutover<'_> {
         let all = self.source_tables().await?;
         let captured = self.captured(pipeline, &all, options).await?;
         let mut rejected = self.create_remaining(pipeline, stage).await?;
+        // Everybody may call a new routine, so those that the source restricts are restricted now.
         self.close_routines(pipeline).await?;
 
         let scope = captured.scope();
@@ -215,6 +234,7 @@ impl SqlCutover<'_> {
             return Ok(rejected);
         }
 
+        // These are the copies of the selected tables, and of the partitioned tables above them.
         let wanted: BTreeSet<_> = lineages(scope).map(|name| scope.names.of(name)).collect();
         let existing = sessions.target.tables().await?.into_iter().map(|table| table.name);
         let copies: Vec<_> = existing.filter(|name| wanted.contains(name)).collect();
@@ -227,6 +247,7 @@ impl SqlCutover<'_> {
         Ok(rejected)
     }
 
+    /// Creates the definitions that are due at `stage`, and returns those that the target rejects.
     async fn create_remaining(&self, pipeline: &Pipeline, stage: Stage) -> Result<Vec<Rejected>> {
         let configs = [&pipeline.source.config, &pipeline.sink.config];
         let endpoints = [&self.source, &self.target];
@@ -236,6 +257,7 @@ impl SqlCutover<'_> {
         };
 
         if stage == Stage::Cutover {
+            // A copy that only leaves columns out now gets the views, routines and triggers too.
             schema = schema.for_promotion();
         } else if let Some(last) = SchemaCopySteps::of(endpoints, configs, &self.narrowing) {
             // The last stage needs `pg_dump`, so its absence must show while the sink still runs.
@@ -303,7 +325,7 @@ async fn written_copies(target: &mut Database, sink: &str) -> Result<Vec<TableNa
     Ok(existing.filter(|name| written.contains(name)).collect())
 }
 
-/// Reports the foreign keys of `copies` that have rows without a parent.
+/// Fails if a row of `copies` violates a validated foreign key, which the sink may have bypassed.
 async fn check_parents(
     log: &CutoverLog<'_>,
     pipeline: &Pipeline,
@@ -317,6 +339,7 @@ async fn check_parents(
              Each foreign key that has such rows is named below.",
         );
     }
+    // The remedy is then to correct the rows in the copy, because the sink has stopped.
     let is_live = true;
     check_foreign_keys(log, target, &keys, is_live).await
 }

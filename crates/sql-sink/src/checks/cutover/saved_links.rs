@@ -58,7 +58,9 @@ struct Link {
     name: String,
     /// The schema and name of its table, and of the table that it references.
     tables: Vec<[String; 2]>,
+    /// The SQL that creates it, with its `ALWAYS` or `REPLICA` state.
     creation: String,
+    /// The SQL that drops it.
     removal: String,
 }
 
@@ -84,13 +86,15 @@ pub(super) async fn names(
     Ok(links.into_iter().map(|link| link.name).collect())
 }
 
-/// The rows have the pipeline's name instead of its sink's, so that they outlive the sink.
+/// Returns the document with the saved links. It is stored under the name of the pipeline
+/// `way_back` instead of its sink's, so that it outlives the sink.
 const fn document(way_back: &str) -> StoredDocument<'_> {
     StoredDocument { document: Document::Triggers, sink: way_back }
 }
 
 impl SqlCutover<'_> {
-    /// Saves the links that `plan` drops. `plan.triggers` names links of all three kinds.
+    /// Saves the links that `plan` drops. `plan.triggers` names links of all three kinds, and
+    /// `plan.name` is the name of the way back.
     pub(super) async fn save_links(&mut self, plan: &Reversal) -> Result<(), CommandError> {
         if plan.triggers.is_empty() {
             return Ok(());
@@ -104,6 +108,7 @@ impl SqlCutover<'_> {
         links.extend(earlier.into_iter().filter(|link| !present.contains(&link.name)));
         links.retain(|link| plan.triggers.contains(&link.name));
 
+        // The old database may be frozen, and its sessions are then read-only by default.
         let mut login = self.source.clone();
         login.override_read_only();
 
@@ -159,7 +164,8 @@ impl SqlCutover<'_> {
                 Err(error) => {
                     self.log.warn(&format!("{name} was not restored: {}", error.what));
                     self.log.operator.note(&indented(&[format!("{creation};")]));
-                    rejected.push(Rejected::new(name.clone(), true));
+                    let is_essential = true;
+                    rejected.push(Rejected::new(name.clone(), is_essential));
                 }
             }
         }

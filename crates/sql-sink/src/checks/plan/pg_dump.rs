@@ -45,9 +45,11 @@ const DUMPED_CATALOGS: &str = "aggregate am amop amproc attrdef attribute cast c
 
 const STAMP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The connection settings for running `pg_dump` on one database.
+/// Dumps the schema of one database, and caches the first dump.
 pub(crate) struct PgDump {
+    /// `None` for a MySQL source, which no caller dumps.
     login: Option<Login>,
+    /// The target's names for the roles in the source's policies.
     roles: RoleMap,
     first_dump: OnceLock<StampedDump>,
 }
@@ -65,7 +67,7 @@ struct StampedDump {
 pub(crate) struct Undumped {
     /// The quoted names of tables.
     pub(crate) tables: Vec<String>,
-    /// The addresses of objects, each as `CATALOG:OID`.
+    /// The addresses of objects, each as `CATALOG:OID`. `CATALOG` is the OID of a catalog table.
     pub(crate) objects: BTreeSet<String>,
 }
 
@@ -141,6 +143,7 @@ enum Route {
 struct DumpAccess {
     /// The login for `pg_dump`, with Highwater's session settings.
     login: Login,
+    /// Highwater's own session, which reads the stamp.
     session: Session,
 }
 
@@ -151,7 +154,8 @@ async fn catalog_stamp(session: &Session) -> Option<String> {
         .split_whitespace()
         .map(|name| format!("SELECT xmin::text FROM pg_catalog.pg_{name}"))
         .collect();
-    // The source creates a publication after the first dump, and marks it with a comment.
+    // The source connector creates a publication after the first dump, and marks it with a comment.
+    // Neither is dumped, so neither may change the stamp.
     let of_publications = "(SELECT oid FROM pg_catalog.pg_class WHERE relname ~ '^pg_publication')";
     // A policy names its roles. Before version 14, an index becomes valid without a new `xmin`.
     let sql = format!(
@@ -173,6 +177,7 @@ async fn find_route(login: &Login) -> Option<Route> {
         return Some(Route::Pooled);
     }
 
+    // `pg_dump` cannot sign an IAM token, so it gets one as its password.
     let mut login = login.signed().await.ok()?;
     login.options = format!("{} {}", login.options, settings.options()).trim().to_owned();
     Some(Route::Direct(Box::new(DumpAccess { login, session })))
@@ -214,7 +219,9 @@ fn without_objects(dump: String, addresses: &BTreeSet<String>) -> String {
 
     let objects = dump.rsplit_once("\n-- Completed on ").map_or(&*dump, |(objects, _)| objects);
     let mut kept = String::new();
+    // The ids of the removed entries. A property comes after its object, so one pass is enough.
     let mut removed = BTreeSet::new();
+    // The text before the first entry has no object, and is left out.
     for entry in objects.split(ENTRY).skip(1) {
         let Some((header, body)) = entry.split_once("\n-- Name: ") else { continue };
         let numbers: Vec<_> =
@@ -250,6 +257,8 @@ impl PgDump {
     pub(crate) async fn run(&self, undumped: &Undumped) -> Result<String, CommandError> {
         let Some(login) = &self.login else { return self.edited_dump(Vec::new(), undumped).await };
         let DumpAccess { login, session } = dump_access(login).await?;
+        // The stamp is read before the dump, so DDL during the dump makes the next run dump again.
+        // Without a stamp, the cache is neither used nor filled.
         let stamp =
             tokio::time::timeout(STAMP_TIMEOUT, catalog_stamp(&session)).await.ok().flatten();
         drop(session);

@@ -11,7 +11,9 @@ use super::catalog::{Defaults, ObjectGrant, OwnedObject, PrivilegeCatalog};
 use super::roles::Roles;
 
 pub(super) struct OwnDefaults<'a> {
+    /// The catalogs of both databases, and the target's name for each role of the source.
     roles: &'a Roles<'a>,
+    /// The target's lists whose grants may stay.
     defaults: &'a [Defaults],
     /// The grantees that get only what the source grants.
     web_grantees: BTreeSet<&'a str>,
@@ -19,8 +21,9 @@ pub(super) struct OwnDefaults<'a> {
 
 impl<'a> OwnDefaults<'a> {
     pub(super) fn new(roles: &'a Roles<'a>, scope: &PrivilegeScope) -> Self {
-        // On the way back, the target is the old database, whose defaults the cut-over has copied to the
-        // new one. A default that only the target has was therefore revoked since, and must not stay.
+        // In a reverse pipeline, the target is the old database, whose defaults the cut-over has
+        // copied to the new one. A default that only the target has was therefore revoked since,
+        // and must not stay.
         let defaults: &[Defaults] = if scope.is_way_back { &[] } else { &roles.target.defaults };
         Self { roles, defaults, web_grantees: web_grantees(roles.target) }
     }
@@ -37,6 +40,7 @@ impl<'a> OwnDefaults<'a> {
     pub(super) fn on_object(&self, copy: &OwnedObject) -> Vec<ObjectGrant> {
         let mut kept = Vec::new();
         for grant in &copy.grants {
+            // A default privilege is always the owner's grant on a whole object.
             let could_be_default = grant.grantor == copy.owner && grant.column.is_empty();
             if could_be_default
                 && grant.grantee != copy.owner
@@ -50,7 +54,8 @@ impl<'a> OwnDefaults<'a> {
 
     /// Returns true if `list` is the reason for a grant on `copy`.
     fn explains(&self, list: &Defaults, copy: &OwnedObject, grant: &ObjectGrant) -> bool {
-        // The cut-over may already have taken the copy from the role that created it.
+        // The cut-over may already have given the copy another owner. Its creator can then be any
+        // role whose rights the target's user has, which `controls` tests.
         let is_list_of_creator = list.owner == copy.owner || self.roles.controls(&list.owner);
         if !is_list_of_creator || !(list.schema.is_empty() || list.schema == copy.schema) {
             return false;
