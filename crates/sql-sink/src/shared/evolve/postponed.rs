@@ -22,8 +22,8 @@ pub(crate) struct Widening {
 }
 
 impl Widening {
-    /// Returns true if the column of `table` has a type that can stand in for the wider one. That
-    /// ends when somebody changes the type.
+    /// Returns true if the change is still to be made, and can wait. That ends when somebody
+    /// changes the column's type. `can_widen` is false for a domain and for a generated column.
     pub(crate) fn is_outstanding(&self, table: &Table) -> bool {
         let column = table.column(Engine::Postgres, &self.column);
         column.is_some_and(|column| column.can_widen && can_postpone(&column.declared, &self.wider))
@@ -69,11 +69,15 @@ impl EvolutionPlanner<'_> {
         let changes = match step {
             EvolutionStep::Retype { name, declared } => vec![(name.clone(), declared.clone())],
             EvolutionStep::Extend(_) => {
+                // This step has only the text of a statement, so its widenings are computed again.
+                // `place` gives the record's columns the names that they have in the target.
                 let skips_unknown = false;
                 widenings(self.settings, &mapping.place(self.shape, skips_unknown), self.table)
             }
             _ => Vec::new(),
         };
+
+        // Only a column that holds a source column can store its postponed type.
         changes
             .into_iter()
             .filter(|(name, _)| {

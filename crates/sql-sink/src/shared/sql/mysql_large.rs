@@ -75,6 +75,7 @@ impl<'a> LargeStatement<'a> {
         }
 
         let inner = &quoted[1..quoted.len() - 1];
+        // The `x` of `x'00'` belongs to the literal, so the parameter replaces it too.
         let (before, value) = match before.strip_suffix('x') {
             Some(before) => (before, LongValue::Hexadecimal(inner)),
             None => (before, LongValue::Text(inner)),

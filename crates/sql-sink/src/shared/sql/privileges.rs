@@ -20,10 +20,12 @@ const IS_LOCKED: &str = "oid = ANY (ARRAY(
     SELECT relation FROM pg_locks WHERE pid = pg_backend_pid() AND mode = 'AccessExclusiveLock'))";
 
 /// Returns the `FROM` item for the routines, and the relations that meet `condition`, unless they are
-/// built in. `address` is spelled as in the ledger.
+/// built in. `address` is `CLASS:ID`, the OIDs of the catalog and the object, as in the stored list
+/// of copied definitions. `keyword` is the object's kind in a `REVOKE`.
 ///
-/// `writer` is the transaction that created a relation or last wrote a routine. No later statement
-/// updates a relation's column `ctid`, or the link from a view's row type to the view.
+/// `writer` is the transaction that created a relation or last wrote a routine. `ALTER` rewrites a
+/// row of `pg_class`, so a relation's is the `xmin` of a row that never changes: that of its column
+/// `ctid` (`attnum` -1), or for a view the dependency of its row type.
 fn objects(condition: &str) -> String {
     format!(
         "(SELECT concat(tableoid, ':', oid) AS address, tableoid AS class, oid AS id,
@@ -40,6 +42,7 @@ fn objects(condition: &str) -> String {
 }
 
 /// The condition that a row of `aclexplode` lets a default grantee write the table `own`.
+/// A *default grantee* is a role that the owner's `ALTER DEFAULT PRIVILEGES` names for new tables.
 const IS_DEFAULT_WRITE: &str = "(privilege_type <> 'SELECT' AND grantee IN (
     SELECT (aclexplode(nullif(defaclacl, '{}'))).grantee FROM pg_default_acl
     WHERE defaclrole = own.relowner AND defaclobjtype = 'r' AND defaclnamespace IN (0, own.relnamespace)))";
@@ -79,9 +82,15 @@ pub(crate) fn closed_to_web_roles(ddl: &str) -> String {
         "address NOT IN (SELECT unnest(current_setting('highwater.earlier_objects')::text[]))",
     );
 
-    // Another session can commit an object meanwhile. A catalog row that is visible while its
-    // transaction is in progress must be this session's. `age` counts back from `own`. The creator of
-    // an altered table can be so old that its number seems to be in the future, which is an error.
+    // The first statement saves the addresses of the existing objects in a setting. After the DDL,
+    // the block revokes the grants on each other object, if this transaction has created it.
+    //
+    // That test is needed, because another session can commit an object meanwhile. A catalog row
+    // that is visible while its transaction is in progress must be this session's.
+    //
+    // `txid_status` needs a 64-bit id, so the 32-bit `writer` is counted back from `own`. The
+    // creator of an altered table can be so old that the result is in the future, which raises
+    // `invalid_parameter_value`.
     format!(
         "SELECT set_config('highwater.earlier_objects',
              ARRAY(SELECT address FROM {objects} WHERE EXISTS (SELECT FROM {WEB_ROLES}))::text, true) IS NULL;
@@ -130,7 +139,8 @@ pub(crate) fn exposed_objects_query() -> String {
 }
 
 /// Returns the rows of [`exposed_objects_query`] for the default grantees that may still write the
-/// bookkeeping tables, although no connected sink needs their grant. Only shared tables have such grants.
+/// bookkeeping tables, although no connected sink needs their grant. [`bookkeeping_privileges`]
+/// leaves such grants only if several sinks share the tables.
 fn bookkeeping_writers() -> String {
     format!(
         "SELECT '', relname, '', format('%s for %s', relname, {GRANTEE}),
@@ -152,8 +162,8 @@ fn own_tables() -> String {
     )
 }
 
-/// The roles that may read the bookkeeping tables if they may read all tables beside them. Their
-/// `pg_dump` would fail otherwise.
+/// The candidates for `SELECT` on the bookkeeping tables. A candidate gets it if it may read all
+/// the other tables of their schema, because its `pg_dump` would fail otherwise.
 #[derive(Clone, Copy)]
 pub(crate) enum BackupRoles {
     /// The owners of those tables. A new copy has too few tables to tell which other roles read everything.

@@ -1,4 +1,5 @@
-//! Finds the session whose lock a statement of the sink waits for. The watchdog's connection asks.
+//! Finds the session whose lock a statement of the sink waits for. The queries run on the
+//! watchdog's connection, a second one that checks the target while the sink's own is busy.
 //!
 //! The holder's statement is never read, because it can quote values.
 
@@ -25,11 +26,13 @@ const MYSQL_QUERIES: [&str; 5] = [
      JOIN performance_schema.threads w ON w.thread_id = requesting_thread_id
      JOIN performance_schema.threads h ON h.thread_id = blocking_thread_id
      WHERE w.processlist_id = $1",
+    // Metadata locks, such as those of DDL.
     "SELECT wanted.object_name, h.processlist_id, h.processlist_user, '' FROM performance_schema.metadata_locks wanted
      JOIN performance_schema.metadata_locks held USING (object_type, object_schema, object_name)
      JOIN performance_schema.threads w ON w.thread_id = wanted.owner_thread_id
      JOIN performance_schema.threads h ON h.thread_id = held.owner_thread_id AND h.thread_id <> w.thread_id
      WHERE w.processlist_id = $1 AND wanted.lock_status = 'PENDING' AND held.lock_status = 'GRANTED'",
+    // The last two show only that the session waits: for a table, or for a row.
     "SELECT '', '', '', '' FROM information_schema.processlist WHERE id = $1 AND state LIKE 'Waiting for%lock'",
     "SELECT '', '', '', '' FROM information_schema.innodb_trx WHERE trx_mysql_thread_id = $1 AND trx_state = 'LOCK WAIT'",
 ];
@@ -63,6 +66,7 @@ impl LockWait {
     pub(super) async fn in_mysql(connection: &mut mysql::Connection, owner: &str) -> Option<Self> {
         let search = async {
             for query in MYSQL_QUERIES {
+                // The sink's connection holds a named lock, so `IS_USED_LOCK` returns its id.
                 let sql = query.replace("$1", &format!("IS_USED_LOCK({owner})"));
                 if let Some(wait) = connection.rows(&sql).await.ok().and_then(Self::parse) {
                     return Some(wait);

@@ -43,6 +43,7 @@ impl TableStop {
     pub(crate) fn may_read(&self, now_s: i64) -> bool {
         let Some(doublings) = self.failed_reads.checked_sub(1) else { return true };
         let pause = MAX_PAUSE_S.min(FIRST_PAUSE_S << doublings.min(8));
+        // A negative age means that the clock was set back, which must not prolong the pause.
         !(0..pause).contains(&now_s.saturating_sub(self.since_s))
     }
 }

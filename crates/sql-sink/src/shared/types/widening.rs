@@ -18,6 +18,7 @@ pub(crate) fn can_postpone(current: &str, wider: &str) -> bool {
         (T::Time(_) | T::Timestamp(_) | T::ZonedTimestamp(_), _) => true,
         _ => false,
     };
+    // The union is the narrowest type that holds the values of both, so this means "is wider".
     keeps_values && old != new && old.union(new) == Some(new)
 }
 
@@ -42,7 +43,8 @@ pub(crate) fn fits_until_widened(text: &str, source: T, current: T) -> bool {
             text == "NaN" || keeps_form && fits_decimal(text, precision, scale)
         }
         T::Time(digits) | T::Timestamp(digits) | T::ZonedTimestamp(digits) => {
-            fit_fraction(&mut Text::new(text), digits as usize, false).is_ok()
+            let truncates = false;
+            fit_fraction(&mut Text::new(text), digits as usize, truncates).is_ok()
         }
         _ => true,
     }

@@ -6,6 +6,9 @@
 //!
 //! This file has the keys, and `row` parses and prints whole rows. Both are a stored format. A release
 //! ignores the notes that it does not know.
+//!
+//! To add a note, give it a key in `SingleRow::name`, `Document::name` or the `Display` of
+//! `RowKey`. Then add it to that type's `ALL` or to `RowKey::parse_note`, or it reads as unknown.
 
 mod row;
 #[cfg(test)]
@@ -78,7 +81,8 @@ pub(crate) enum RowKey {
 pub(crate) enum SingleRow {
     /// The state of schema copying for the whole pipeline.
     SchemaCopy,
-    /// A value that changes before a column is narrowed.
+    /// A random value that changes before a column is narrowed, so that a running sink knows that
+    /// its cached types are outdated.
     Narrowing,
     /// The primary key that a direct copy has dropped.
     DroppedKey,
@@ -94,7 +98,8 @@ pub(crate) enum SingleRow {
     Unlogged,
     /// The progress of the sink's cut-over.
     Cutover,
-    /// The same, after another sink has taken the name or the cut-over was abandoned.
+    /// A former `Cutover` note, after another sink has taken the name or the cut-over was
+    /// abandoned.
     Moved,
     /// The sink has used the `overwrite: true` of a pipeline file.
     Overwrite,
@@ -107,10 +112,15 @@ pub(crate) enum SingleRow {
 /// A JSON value of any size that a cut-over saves.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Document {
+    /// The hashes of the copied rows of extensions' tables.
     Extensions,
+    /// The source's privileges.
     Grants,
+    /// The hashed names of unlogged tables and their columns, which reveal a rename.
     Names,
+    /// The new database's sequences and triggers, for a return to the old one.
     Standby,
+    /// The foreign keys, triggers and rules that were dropped in the old database.
     Triggers,
 }
 
@@ -252,6 +262,7 @@ impl RowKey {
             return Some(Self::Single(row));
         }
 
+        // The first character is the kind of note. The arms undo the `Display` below.
         let (sign, rest) = target_table.split_at_checked(1)?;
         // A printed table name never begins with a dot, because such a name is quoted.
         Some(match (sign, rest.split_once('.')) {
