@@ -52,6 +52,8 @@ pub(super) async fn write_small_tables(
     rows: &mut RowWriter,
     entries: &mut [Entry],
 ) -> Result<usize> {
+    // Writing ahead changes the order of rows, which the settings must allow. It could also
+    // overtake a row that waits for a unique value.
     if !rows.may_reduce(&session.settings) || rows.has_waiting_rows() {
         return Ok(0);
     }
@@ -68,6 +70,7 @@ pub(super) async fn write_small_tables(
     let snapshot_rows: Vec<_> =
         entries[..end].iter().filter(|entry| is_whole_snapshot_row(entry)).collect();
     match rows.write(session, tables, &snapshot_rows, ChangeOrder::Ahead).await {
+        // The rows stay unwritten, so each table is written alone, and reports its own error.
         Err(error) if error.retry == Retry::Never => return Ok(considered),
         written => written?,
     }
@@ -89,8 +92,10 @@ fn whole_snapshots(entries: &[Entry]) -> Vec<WholeSnapshot<'_>> {
     }
 
     let mut names = HashSet::new();
+    // The table between its begin mark and its end mark.
     let mut open: Option<&Binding> = None;
     for (at, entry) in entries.iter().enumerate() {
+        // A bad record, a skipped one and an unlogged foreign key action need the ordinary path.
         if entry.problem.is_some() || entry.follows_skip || entry.parent_change.is_some() {
             break;
         }
@@ -142,7 +147,8 @@ async fn count_leading_empty(
     session.target.execute(SAVE).await?;
     let filled = match session.target.query(&probes.join(" UNION ALL ")).await {
         Ok(rows) => rows.concat(),
-        // The error is reported when its table is written alone.
+        // The first table then counts as filled, so none is written ahead. The error is reported
+        // when its table is written alone.
         Err(error) if error.retry == Retry::Never => {
             session.target.execute(UNDO).await?;
             vec!["0".to_owned()]

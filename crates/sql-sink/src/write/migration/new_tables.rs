@@ -6,6 +6,9 @@
 //!
 //! If a step fails, the target is left as after a crash at that step. Each table is then bound alone,
 //! which reports the error. A transient error, which has `Retry::Backoff`, is returned at once.
+//!
+//! A `Shape` is a record's table name and column layout. A `PlacedTable` has the names that this
+//! layout gets in the target.
 
 use std::collections::HashSet;
 use std::ops::ControlFlow;
@@ -32,8 +35,8 @@ struct NewTable<'a> {
     sql: String,
 }
 
-/// Creates the missing tables with which `entries` begins, and caches their bindings. Their tables
-/// must have just been read ahead, and no transaction may be open.
+/// Creates the missing tables with which `entries` begins, and caches their bindings. No
+/// transaction may be open. [`read_tables`] must have just run, to show which tables are missing.
 pub(super) async fn create_tables(
     session: &mut WriteSession,
     tables: &mut TargetTables,
@@ -41,6 +44,7 @@ pub(super) async fn create_tables(
     entries: &[Entry],
 ) -> Result<()> {
     let changes = first_changes(session, tables, entries);
+    // A single table would save no round trip.
     if changes.len() < 2 {
         return Ok(());
     }
@@ -60,6 +64,7 @@ pub(super) async fn create_tables(
 
     let statements: Vec<_> = new_tables.iter().map(|table| table.sql.as_str()).collect();
     let created_count = session.target.create_tables(&statements).await?;
+    // One lookup fetches the definitions of all new tables, for `described` below.
     let is_in_transaction = false;
     read_tables(session, tables, entries, is_in_transaction).await?;
 

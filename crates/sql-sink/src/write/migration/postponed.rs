@@ -65,9 +65,11 @@ pub(crate) async fn apply_postponed(
         let Some(mut mapping) = tables.mappings.read(session, &id).await? else { continue };
         // A copy that somebody has renamed or replaced is skipped. The table's next record handles that.
         let table = session.target.describe(&mapping.table).await?;
-        let Some(table) = table.filter(|it| mapping.recognizes(it) != Some(false)) else {
+        let Some(table) = table else { continue };
+        let is_replaced = mapping.recognizes(&table) == Some(false);
+        if is_replaced {
             continue;
-        };
+        }
 
         for widening in mapping.postponed() {
             // After a crash between the change and its record, the column already has the type.
@@ -75,6 +77,7 @@ pub(crate) async fn apply_postponed(
             if !is_due || widen(session, editor, &table, &widening).await? {
                 mapping.end_postponement(&widening);
                 tables.mappings.store(session, &mapping).await?;
+                // The cached definitions and bindings still treat the column as postponed.
                 tables.forget_all();
             }
         }

@@ -54,6 +54,7 @@ impl CatchUp {
 
     /// Reads the stored stops. Call this before the first batch.
     pub(crate) async fn load(&mut self, applier: &mut Applier) -> Result<()> {
+        // The records for the probes are not stored, so the previous writer passes them on.
         let mut handed_over = self.handovers.take(&applier.session.settings.connector);
 
         for (name, state) in applier.session.target.defects().await? {
@@ -79,6 +80,7 @@ impl CatchUp {
         }
     }
 
+    /// Removes the changes of the stopped tables from a batch, and keeps those that a probe needs.
     pub(crate) fn leave_out(&mut self, batch: &mut [Entry]) {
         leave_out(&mut self.stopped, batch);
     }
@@ -108,39 +110,42 @@ impl CatchUp {
         next_offset: i64,
     ) -> Result<()> {
         let now_s = Timestamp::now().as_second();
-        let departed = reporter.departed_tables();
+        let deselected = reporter.departed_tables();
         let mut stopped_ids = Vec::new();
-        // The tables to read: the name of each copy, by its name in the source.
-        let mut copies = BTreeMap::new();
+        // The name of each copy, by its table's name in the source.
+        let mut to_read = BTreeMap::new();
 
+        // `defects` lists the stored states of all copies that differ from their source.
         for (name, state) in applier.session.target.defects().await? {
             let Some(stop) = state.stop else { continue };
             let mapping = stopped_mapping(applier, &name, &stop).await?;
             let source = mapping.as_ref().and_then(source_name);
             let (Some(mapping), Some(source)) = (mapping, source) else {
+                // No read can end this stop, as after the table was dropped.
                 applier.session.target.end_stop(&name).await?;
                 continue;
             };
             // The stop stays stored, in case the table is selected again.
-            if departed.contains(&source) {
+            if deselected.contains(&source) {
                 continue;
             }
 
             // After a restart from the checkpoint, the writer must first pass the rejected record again.
-            let is_before_rejected = stop.offset >= Some(next_offset);
+            let is_before_rejected = stop.offset.is_some_and(|offset| offset >= next_offset);
             if !is_before_rejected
                 && self.is_cause_gone(applier, &mapping, next_offset).await?
                 && stop.may_read(now_s)
             {
-                copies.insert(source, name);
+                to_read.insert(source, name);
             }
             stopped_ids.push(mapping.id);
         }
 
         self.keep_only(applier, &stopped_ids).await?;
-        self.request_reads(applier, trail, next_offset, &copies).await
+        self.request_reads(applier, trail, next_offset, &to_read).await
     }
 
+    /// Probes a table. Also returns false if the probe must wait.
     async fn is_cause_gone(
         &mut self,
         applier: &mut Applier,
@@ -184,21 +189,23 @@ impl CatchUp {
         Ok(())
     }
 
+    /// Asks the source to read the tables that are the keys of `to_read`. The values are the names
+    /// of their copies.
     async fn request_reads(
         &mut self,
         applier: &mut Applier,
         trail: &TopicPartition,
         next_offset: i64,
-        copies: &BTreeMap<String, String>,
+        to_read: &BTreeMap<String, String>,
     ) -> Result<()> {
         let session = &mut applier.session;
-        let wanted = copies.keys().map(|table| (table.clone(), Defect::SkippedChange)).collect();
+        let wanted = to_read.keys().map(|table| (table.clone(), Defect::SkippedChange)).collect();
         let request = self.rereads.request(&*session.context, &trail.topic, next_offset, &wanted);
 
         // A source that does not answer must not hold up the other tables.
         let Ok(Ok(uncaptured)) = timeout(REQUEST_TIMEOUT, request).await else { return Ok(()) };
         // A table that the source no longer captures will never be read.
-        for name in uncaptured.iter().filter_map(|table| copies.get(table)) {
+        for name in uncaptured.iter().filter_map(|table| to_read.get(table)) {
             session.target.end_stop(name).await?;
         }
         Ok(())
@@ -224,7 +231,8 @@ fn source_name(mapping: &TableMapping) -> Option<String> {
     mapping.origin.as_ref().map(|(_, table)| source_table(table).to_string())
 }
 
-/// Describes the read of a stopped table that `mark` belongs to, for the guard on removals.
+/// Describes the read of a stopped table that `mark` belongs to. The description decides how many
+/// rows the read may remove from the copy without an operator's consent.
 ///
 /// The sink has left out all marks since the stop, so it cannot know whether the source's history has
 /// changed. Its own read therefore counts as one after a gap, which removes few rows without consent.
@@ -235,6 +243,7 @@ pub(crate) fn catch_up_read(mark: &LogRecord) -> ReplacingRead {
 fn as_read_after_gap(mark: &LogRecord) -> LogRecord {
     let mut mark = mark.clone();
     if ReadReason::of_mark(&mark.headers) == ReadReason::Change {
+        // The first header of this name counts. A read that an operator requested keeps its reason.
         mark.headers.insert(0, ("hw.read".to_owned(), Bytes::from_static(b"gap")));
     }
     mark

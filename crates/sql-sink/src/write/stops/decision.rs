@@ -42,18 +42,24 @@ impl RejectedRecord {
     /// Returns `None` if `error` is not provably a problem of the entry's table alone.
     pub(crate) fn of(entry: &Entry, error: &SinkError) -> Option<Self> {
         let Change { shape, action, .. } = entry.change.as_ref()?;
+        // With a `parent_change`, the record also causes foreign key actions in other tables.
         if entry.parent_change.is_some() || !is_own_problem(error) {
             return None;
         }
 
+        // A row has a binding, which is its target table. A rejected schema change has none, so
+        // `store_stop` checks its table.
         let (shape, table) = if error.cause == Cause::SchemaChange {
-            let can_wait = !matches!(action, Action::Gap | Action::SnapshotEnd);
-            (can_wait && changes_only_columns(shape)).then_some((shape, &shape.table))?
+            if matches!(action, Action::Gap | Action::SnapshotEnd) || !changes_only_columns(shape) {
+                return None;
+            }
+            (shape, &shape.table)
         } else {
             let binding = entry.binding.as_ref()?;
-            let can_wait =
-                action.row().is_some() && is_separable(shape) && is_alone(&binding.table);
-            can_wait.then_some((&binding.shape, &binding.table.name))?
+            if action.row().is_none() || !is_separable(shape) || !is_alone(&binding.table) {
+                return None;
+            }
+            (&binding.shape, &binding.table.name)
         };
 
         Some(Self {
@@ -96,6 +102,8 @@ pub(super) fn is_own_problem(error: &SinkError) -> bool {
 /// Returns true if no other table depends on the rows of this layout, and a read can replace them.
 pub(super) fn is_separable(shape: &Shape) -> bool {
     let Some(identity) = &shape.identity else { return false };
+    // Only a trail, the single ordered topic of a source, has the marks of a read. A partition
+    // shares its rows with its root.
     identity.is_trail
         && identity.root.is_none()
         && identity.partition.is_none()
@@ -120,7 +128,8 @@ const fn is_alone(table: &Table) -> bool {
     !table.is_linked && !table.is_inherited
 }
 
-/// Returns true if `table` is the copy of only one source table, and the sink has another to continue.
+/// Returns true if `table` is the copy of only the source table `id`, and the sink has another to
+/// continue. An adopted table, which had rows before the sink started, does not count as a copy.
 fn has_own_copy_among_others(table: &TableName, id: &str, mappings: &[TableMapping]) -> bool {
     let has_own_copy = mappings
         .iter()
@@ -140,7 +149,7 @@ pub(crate) async fn stop_table(applier: &mut Applier, error: SinkError) -> SinkE
     }
 
     match store_stop(&mut applier.session, &record).await {
-        Ok(true) => {
+        Ok(Stopped::Table) => {
             let table = &record.table;
             let what = format!("the sink continues without table {table}: {}", error.what);
             retry(code::INTERRUPTED, what)
@@ -149,20 +158,28 @@ pub(crate) async fn stop_table(applier: &mut Applier, error: SinkError) -> SinkE
             tracing::warn!(error = %other, "a table cannot be stopped alone yet");
             retry(error.code, &error.what).with_remedy(error.remedy.clone())
         }
-        Ok(false) | Err(_) => error,
+        Ok(Stopped::Sink) | Err(_) => error,
     }
 }
 
-/// Rolls back the failed transaction, and stores the stop. Returns false if the whole sink must stop instead.
-async fn store_stop(session: &mut WriteSession, record: &RejectedRecord) -> Result<bool> {
+/// The part of the pipeline that a rejected record stops.
+enum Stopped {
+    /// Only the record's table. Its stop is stored.
+    Table,
+    /// The whole sink. Nothing is stored.
+    Sink,
+}
+
+/// Rolls back the failed transaction, and stores the stop if the table may stop alone.
+async fn store_stop(session: &mut WriteSession, record: &RejectedRecord) -> Result<Stopped> {
     let RejectedRecord { shape, table, partition, offset, .. } = record;
-    let Some(identity) = &shape.identity else { return Ok(false) };
+    let Some(identity) = &shape.identity else { return Ok(Stopped::Sink) };
     session.target.execute("ROLLBACK").await?;
 
     // The writer's own mappings can include changes that have just been rolled back.
     let mappings = session.target.mappings(None).await?;
     if record.cause == Cause::SchemaChange && !has_written_copy(session, shape, &mappings).await? {
-        return Ok(false);
+        return Ok(Stopped::Sink);
     }
 
     let name = shape.copy_name();
@@ -184,7 +201,7 @@ async fn store_stop(session: &mut WriteSession, record: &RejectedRecord) -> Resu
         && session.target.other_writers(shape).await?.is_empty()
         && can_read_again(session, &partition.topic).await?)
     {
-        return Ok(false);
+        return Ok(Stopped::Sink);
     }
 
     let now_s = Timestamp::now().as_second();
@@ -199,7 +216,7 @@ async fn store_stop(session: &mut WriteSession, record: &RejectedRecord) -> Resu
     session.target.execute(void_snapshot).await?;
     session.target.note_stop(name, stop).await?;
     session.target.execute("COMMIT").await?;
-    Ok(true)
+    Ok(Stopped::Table)
 }
 
 /// Returns true if the sink has written the table of `shape` under its present name, and no other table
@@ -219,6 +236,7 @@ async fn has_written_copy(
     Ok(table.as_ref().is_some_and(is_alone) && is_written)
 }
 
+/// Returns true if the source of the topic `trail` supports reads that replace a table's rows.
 async fn can_read_again(session: &mut WriteSession, trail: &str) -> Result<bool> {
     let Ok(barrier) = timeout(SOURCE_TIMEOUT, session.context.source_barrier(trail)).await else {
         return Err(retry(code::INTERRUPTED, "the source connector has not answered"));

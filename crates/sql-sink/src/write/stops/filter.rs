@@ -48,6 +48,7 @@ impl StoppedTable {
     /// Returns true if the record would alter the copy's columns, and must wait for the next probe.
     fn defers(&self, entry: &Entry, Change { shape, action, .. }: &Change) -> bool {
         let is_rejected = self.offset == Some(entry.record.offset);
+        // A begin mark waits only if the target has rejected its columns. A later one resumes.
         let may_alter = match action {
             Action::Alter => true,
             // A truncate has the table's columns too. The read removes the rows instead.
@@ -78,12 +79,13 @@ impl StoppedTable {
         if may_alter && is_newest && change.shape.identity.is_some() {
             self.schema_change = None;
         }
+        // A gap passes, because it only records that the copy has missed changes.
         may_alter || change.action == Action::Gap
     }
 
-    /// Also returns true if the offset of the rejected record is unknown.
+    /// Returns true if the rejected record precedes `entry`, or if its offset is unknown.
     fn was_stopped_before(&self, entry: &Entry) -> bool {
-        self.offset < Some(entry.record.offset)
+        self.offset.is_none_or(|offset| offset < entry.record.offset)
     }
 
     /// Returns true if the writer must stop leaving out this table's rows, from `entry` on.
@@ -98,10 +100,13 @@ impl StoppedTable {
         has_id && action.row().is_some() && !is_separable(shape)
     }
 
+    /// Returns true for a change of this table. The id decides, because it survives a rename.
     pub(super) fn owns(&self, Change { shape, .. }: &Change) -> bool {
         shape.identity.as_ref().map_or(shape.table == self.name, |it| it.table_id == self.id)
     }
 
+    /// Keeps the rejected row as the probe, and follows later changes of that row, so that a
+    /// correction in the source is noticed.
     fn update_probe(&mut self, entry: &Entry, change: &Change) {
         let is_rejected = self.offset == Some(entry.record.offset);
         if is_rejected && self.probe.is_none() && change.action.row().is_some() {

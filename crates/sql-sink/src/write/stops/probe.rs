@@ -35,7 +35,8 @@ pub(super) async fn remaining_cause(
     if error.retry == Retry::Backoff {
         return Err(error);
     }
-    // The row may conflict with rows that are outdated, which the read replaces.
+    // An error that depends on other rows, such as a unique violation, is no reason to wait. Those
+    // rows may be outdated, and the read replaces them.
     if !is_own_problem(&error) {
         return Ok(None);
     }
@@ -51,6 +52,7 @@ pub(super) async fn remaining_cause(
     Ok(Some(describe(&error, &session.settings.connector)))
 }
 
+/// Runs the three steps of a probe, and returns the first error.
 async fn try_all(applier: &mut Applier, table: &mut StoppedTable) -> Result<()> {
     if let Some(entry) = &table.schema_change
         && let Some(problem) = follow_columns(applier, entry).await?.problem.take()
@@ -94,7 +96,9 @@ async fn alter(applier: &mut Applier, change: &Change) -> Result<()> {
         applier.session.target.execute("BEGIN; SET LOCAL lock_timeout = '1s'").await?;
     }
 
-    let outcome = Box::pin(applier.evolve(change, is_postgres)).await;
+    // In MySQL, `evolve` begins the transaction itself.
+    let is_in_transaction = is_postgres;
+    let outcome = Box::pin(applier.evolve(change, is_in_transaction)).await;
     let Applier { session, tables, editor, rows, .. } = applier;
     let Err(error) = outcome else {
         editor.follower.invalidate();
