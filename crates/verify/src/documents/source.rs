@@ -30,7 +30,9 @@ const PAGE_ROWS: usize = 10_000;
 
 /// A source, with the target whose columns are matched with its own.
 pub(crate) enum DocumentSource<'a> {
+    /// A PostgreSQL or MySQL database that is queried directly.
     Sql { database: Box<Database>, target: &'a dyn StreamedTarget, options: &'a CopyOptions },
+    /// A source whose connector reads the rows, either all or by key.
     Rows(RowSides<'a>),
 }
 
@@ -68,6 +70,7 @@ impl DocumentSource<'_> {
         }
     }
 
+    /// Matches a table's columns with the target's. Returns `None` if the target lacks the table.
     async fn pair(&mut self, name: &TableName) -> Result<Option<Pair>, Error> {
         match self {
             Self::Rows(sides) => sides.pair(name, name).await,
@@ -101,7 +104,8 @@ impl DocumentSource<'_> {
         read.map_err(|error| temp_file_error(&error))
     }
 
-    /// Returns a table's rows with all their members. `joined_by` links them to their outer rows.
+    /// Returns a table's rows with all their members. `joined_by` links them to their outer rows,
+    /// and is empty for the root. Without `wanted`, the whole table is read.
     async fn joined_rows(
         &mut self,
         tree: &mut DocumentTree,
@@ -136,6 +140,7 @@ impl DocumentSource<'_> {
         })
         .await?;
 
+        // Each member's table is read with its own members, and its hashes are added to these rows.
         for (at, (member, join_values)) in members.iter_mut().zip(join_values).enumerate() {
             let selects_rows = wanted.is_some()
                 && join_values.len() <= LOOKUP_KEYS

@@ -33,12 +33,15 @@ pub(crate) struct DocumentTree {
 /// A member, with the columns that join it.
 pub(super) struct Branch {
     field: String,
+    /// The columns of the containing table.
     pub(super) outer: JoinColumns,
+    /// The columns of `tree`'s table that must equal them, in the same order.
     pub(super) inner: JoinColumns,
     pub(super) tree: DocumentTree,
 }
 
-/// Positions in a pair's columns, each with the way in which its values are compared.
+/// The columns on one side of a join: their positions in the pair, each with the way in which its
+/// values are compared.
 #[derive(Default)]
 pub(super) struct JoinColumns(pub(super) Vec<(usize, LinkMatching)>);
 
@@ -49,6 +52,7 @@ impl JoinColumns {
         texts.collect::<Option<Vec<_>>>().map(digest)
     }
 
+    /// Returns a row's values for a query of the other side, or `None` if one is NULL.
     pub(super) fn texts(&self, values: &Fields) -> Option<Vec<String>> {
         self.0.iter().map(|(at, _)| values[*at].clone()).collect()
     }
@@ -60,10 +64,12 @@ impl JoinColumns {
 
 impl DocumentTree {
     pub(super) fn new(name: TableName, mut pair: Pair) -> Self {
+        // A hashed row must keep its values too, because its links are computed from them.
         pair.keeps_values = true;
         Self { name, pair, members: Vec::new(), unread: BTreeSet::new() }
     }
 
+    /// Adds the member `nested`, whose own table is `tree`.
     pub(super) fn add(&mut self, nested: &NestedTable, tree: Self) -> Result<(), Error> {
         let mut outer = JoinColumns::default();
         let mut inner = JoinColumns::default();

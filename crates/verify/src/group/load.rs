@@ -24,6 +24,7 @@ impl Load {
     /// group read more. `chunk_rows` is the user's limit for one checksum.
     pub(super) fn of_small_table([source, target]: [Self; 2], chunk_rows: u64) -> Option<Self> {
         let estimate = source.rows.max(target.rows);
+        // The limit is twice the estimate, to leave room for growth since the last statistics.
         let load = Self {
             rows: estimate.saturating_mul(2).max(MIN_ROWS).min(chunk_rows),
             bytes: source.bytes.max(target.bytes),

@@ -26,6 +26,7 @@ const TARGET: usize = 1;
 pub(crate) struct EqualTable {
     /// The table's index in the `names` of [`equal_tables`].
     pub(crate) place: usize,
+    /// The matched columns of the table and its copy.
     pub(crate) pair: Pair,
     pub(crate) rows: u64,
 }
@@ -44,12 +45,12 @@ pub(crate) async fn equal_tables(
     names: [&[TableName]; 2],
     options: &CopyOptions,
 ) -> Result<Vec<EqualTable>, Error> {
-    let members = small_tables(databases, names, options).await?;
+    let tables = small_tables(databases, names, options).await?;
     let hash = shared_hash(databases).await?;
     let [source, target] = databases;
 
     let mut equal = Vec::new();
-    for group in groups(members, |member| member.load) {
+    for group in groups(tables, |table| table.load) {
         let source_query = checksum_query(source.engine, &group, SOURCE, names[SOURCE], hash);
         let target_query = checksum_query(target.engine, &group, TARGET, names[TARGET], hash);
         let (originals, copies) = tokio::join!(
@@ -62,11 +63,11 @@ pub(crate) async fn equal_tables(
             continue;
         };
 
-        for ((member, original), copy) in group.into_iter().zip(originals).zip(copies) {
+        for ((table, original), copy) in group.into_iter().zip(originals).zip(copies) {
             let Some(rows) = original.first().map(|checksum| count(checksum)) else { continue };
             // A table that reaches its limit may have rows that were not read.
-            if original == copy && rows < member.load.rows {
-                equal.push(EqualTable { place: member.place, pair: member.pair, rows });
+            if original == copy && rows < table.load.rows {
+                equal.push(EqualTable { place: table.place, pair: table.pair, rows });
             }
         }
     }
@@ -86,16 +87,17 @@ async fn small_tables(
         return Ok(Vec::new());
     };
 
-    let members =
+    let tables =
         originals.into_iter().zip(copies).enumerate().filter_map(|(place, (original, copy))| {
             let (original, original_load) = original?;
             let (copy, copy_load) = copy?;
             let load = Load::of_small_table([original_load, copy_load], options.base.chunk_rows)?;
             let pair = options.pair(&names[SOURCE][place], &original, &copy).ok()?;
+            // The source cannot compute the checksum of a column that a rule masks with a hash.
             let is_covered = pair.missing_columns.is_empty() && !pair.has_hashes();
             is_covered.then_some(SmallTable { place, pair, load })
         });
-    Ok(members.collect())
+    Ok(tables.collect())
 }
 
 /// Returns one side's query for the row count and the checksum of each table of a group.

@@ -49,14 +49,16 @@ pub(super) async fn compare_documents<'a>(
         let scanned = run.scan(at).await;
         run.end_scan(at, scanned)?;
     }
+    // This rechecks the differing keys while replication catches up.
     run.settle().await?;
     Ok(run.reports)
 }
 
+/// The two sides of a comparison of documents.
 struct Documents<'a> {
     source: DocumentSource<'a>,
     target: &'a dyn StreamedTarget,
-    /// The root and the tables of each report whose scan has begun.
+    /// The root and the tables of each report whose scan has begun, by the report's index.
     trees: BTreeMap<usize, (TableName, DocumentTree)>,
 }
 
@@ -68,6 +70,8 @@ impl Documents<'_> {
         keys: Option<&[Key]>,
         mut take: impl FnMut(usize, HashedRow),
     ) -> Result<(), Error> {
+        // The source is read first, because that finds the unreadable columns, which the target's
+        // hashes must leave out too.
         let Some((root, tree)) = self.trees.get_mut(&at) else { return Ok(()) };
         self.source.join(tree, keys, |row| take(SOURCE, row)).await?;
         self.target.scan_documents(root, &mut |stored| take(TARGET, tree.hash_stored(&stored)))

@@ -87,6 +87,7 @@ fn apply_operation(column: Column, operation: &ValueOperation) -> Column {
         ValueOperation::Element(subscript) => {
             (format!("(({value})[{subscript}])"), column.type_name.strip_prefix('_'))
         }
+        // In MySQL, the key of `->` is a whole JSON path.
         ValueOperation::Member(JsonStep::Key(path), result) if matches!(engine, Engine::MySql) => {
             (mysql_member(&value, path, *result), Some("text"))
         }

@@ -1,4 +1,8 @@
 //! Decides which counter of the target replaces which counter of the source. No I/O.
+//!
+//! A *counter* is a sequence, or the auto-increment counter of a MySQL table. Its name can differ
+//! in the copy, so counters are matched by *roles*. A counter has one role for each column that it
+//! feeds, and a sequence has another for its own name.
 
 use super::Counter;
 use crate::{TableName, TargetNames};
@@ -9,7 +13,7 @@ pub(super) struct Role {
     is_ascending: bool,
     /// A sequence, or the table of `column`.
     object: TableName,
-    /// The column that the counter feeds, in lower case.
+    /// The column that the counter feeds, in lower case. `None` for a sequence's own name.
     column: Option<String>,
 }
 

@@ -12,11 +12,13 @@ impl Counter {
     /// Returns a query for a sequence's next value and its increment, without the `SELECT`.
     fn value_query(&self, engine: Engine) -> String {
         let fields = match engine {
+            // Until `is_called`, the next value is `last_value` itself. `numeric` cannot overflow.
             Engine::Postgres => format!(
                 "last_value::numeric + is_called::int * ({0})::numeric, {0}",
                 self.increment
             ),
-            // An increment of 0 stands for the server's auto_increment_increment.
+            // Only MariaDB has sequences. An increment of 0 stands for auto_increment_increment,
+            // which is taken to be 1.
             Engine::MySql => "next_not_cached_value, IF(increment = 0, 1, increment)".to_owned(),
         };
         format!("{fields} FROM {}", self.name.quoted(engine))
