@@ -1,4 +1,7 @@
-//! Performs the action of a card's button.
+//! Performs the action of a button on a pipeline's page.
+//!
+//! The page shows each problem of the pipeline as a card, whose buttons apply its remedy. A request
+//! carries only a button's id.
 
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse as _, Redirect};
@@ -14,7 +17,8 @@ use super::cards::{self, CardAction, WarningKey};
 use super::{address, path};
 use crate::visit::{Failure, Page, Visit};
 
-/// Looks the button up among the current cards, so that the action of an ended concern is never performed.
+/// Performs the action, or first asks for a confirmation. The button is looked up among the current
+/// cards, so that the remedy of a problem that has ended is never applied.
 pub(super) async fn act(visit: Visit) -> Page {
     let status: PipelineStatus = visit.fetch(&path(&visit, "status")).await?;
     let cards = cards::of_status(&status);
@@ -38,7 +42,7 @@ pub(super) async fn act(visit: Visit) -> Page {
     Ok(Redirect::to(&address(&visit, &format!("?remedied={notice}"))).into_response())
 }
 
-/// Returns the name of the notice that the pipeline's page then shows.
+/// Sends the action to the server. Returns the name of the notice that the pipeline's page shows.
 async fn perform(visit: &Visit, action: &CardAction) -> Result<&'static str, Failure> {
     match action {
         CardAction::Restart { part } => {

@@ -1,7 +1,9 @@
-//! Converts between a part's rules and the fields that edit them. No I/O.
+//! Converts between the rules of a source or destination and the form fields that edit them. No
+//! I/O.
 //!
-//! Each `where` and each `mask` has a row of fields. A rule that fits no row stays in a text area, as the
-//! lines of a pipeline file.
+//! Each `where` and each `mask` has a row of fields, named like `where-0-table` and
+//! `mask-0-column`. A rule that fits no row stays in the text area `rules`, as the lines of a
+//! pipeline file.
 
 use highwater_api::pipeline_edits::SelectableTables;
 use highwater_cdc::rules::shape::{MaskSpec, ShapeSpec};
@@ -19,7 +21,7 @@ use crate::visit::text;
 pub(super) struct RuleFields {
     conditions: Vec<ConditionRow>,
     masks: Vec<MaskRow>,
-    /// The text area.
+    /// The rules that fit no row, for the text area.
     other: String,
 }
 
@@ -33,14 +35,14 @@ struct ConditionRow {
 struct MaskRow {
     /// TABLE.COLUMN.
     column: String,
-    /// The value of the list of masks.
+    /// The selected option: `hash`, `null`, `constant`, `template` or `shape`.
     kind: String,
     /// A constant, a template, or the number of characters that stay.
     value: String,
 }
 
 impl RuleFields {
-    /// Distributes stored rules over the fields.
+    /// Distributes stored rules over the fields. Rules that cannot be parsed stay in the text area.
     pub(super) fn of_stored(rules: &str) -> Self {
         Self::split(rules).unwrap_or_else(|_| Self { other: rules.to_owned(), ..Self::default() })
     }
@@ -164,10 +166,11 @@ impl MaskRow {
     }
 }
 
-/// Returns the starts of the names of a list's rows, such as `mask-0`. Each row has the field `first`.
-fn row_names(form: &Fields, list: &str, first: &str) -> Vec<String> {
+/// Returns the prefix of the fields of each submitted row, such as `mask-0`. The list ends at the
+/// first row without `required_field`.
+fn row_names(form: &Fields, list: &str, required_field: &str) -> Vec<String> {
     let names = (0_usize..).map(|number| format!("{list}-{number}"));
-    names.take_while(|row| form.contains_key(&format!("{row}-{first}"))).collect()
+    names.take_while(|row| form.contains_key(&format!("{row}-{required_field}"))).collect()
 }
 
 /// Returns true if a browser submits this text of an input unchanged.

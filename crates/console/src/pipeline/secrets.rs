@@ -1,4 +1,8 @@
 //! Keeps the secrets of a form that is shown again, because a page never contains one. No I/O.
+//!
+//! The page has an empty field for each name that ends with `_secret`, and masks the passwords in
+//! URLs. The real values stay in the form's draft on the server, and are restored at the next
+//! submission. The field `forget_NAME` discards the kept value of `NAME`.
 
 use std::collections::BTreeMap;
 
