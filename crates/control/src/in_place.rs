@@ -1,4 +1,8 @@
-//! Changes that a plan refuses, because only an operator knows that the stored position stays valid.
+//! A change of a connector's settings that a plan refuses, but an operator can make in place.
+//!
+//! An example is the new address of a database that has moved. In place means that the connector
+//! keeps its stored position. Only the operator knows whether that position is still valid, so the
+//! refusal carries the change and prints the command that makes it.
 
 use std::collections::BTreeMap;
 

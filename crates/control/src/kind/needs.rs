@@ -33,7 +33,8 @@ enum Departure {
     TrailOnly,
 }
 
-/// The settings that mean the same for every sink that has them, each with its values in a plain copy.
+/// The settings that mean the same for every sink that has them. Each has the values that a plain
+/// copy may have, and the effect of any other value. An unset setting is always plain.
 const COMMON_SETTINGS: [(&str, &[&str], Departure); 11] = [
     ("write.mode", &["mirror"], Departure::OtherRowsAndKeptRows),
     ("insert.mode", &["upsert"], Departure::OtherRowsAndKeptRows),
@@ -69,6 +70,8 @@ impl Needs {
                 continue;
             }
 
+            // Another row has no earlier values to keep, so an update must have them all. Kept rows
+            // are not replaced by a repeated snapshot, so an interrupted one must continue.
             needs.unchanged_values |= matches!(departure, OtherRowsAndKeptRows | OtherRows);
             needs.each_row_once |= matches!(departure, OtherRowsAndKeptRows | KeptRows);
             needs.direct_copy_obstacle.get_or_insert(key);

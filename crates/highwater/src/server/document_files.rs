@@ -18,6 +18,7 @@ pub(super) fn spawn_removal(host: &Host, worker: Worker) {
 
 async fn remove_unused(folder: Folder, worker: Worker) {
     loop {
+        // List the files before the connectors, so that a new connector cannot lose its file.
         if let Ok(files) = folder.files().await
             && !files.is_empty()
         {
