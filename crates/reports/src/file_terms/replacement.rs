@@ -1,4 +1,8 @@
 //! Decides what the user of a pipeline file does instead of an action on one of its connectors.
+//!
+//! A connector's remedy advises commands such as `highwater connector patch`. A pipeline file owns
+//! its connectors, so its user edits the file, or runs a `highwater pipeline` command. The source
+//! connector has the pipeline's name.
 
 use highwater_connector::CONNECTOR_NAME;
 use highwater_connector::remedy::internal::AdvisedAction;
@@ -8,7 +12,7 @@ use highwater_control::text::shell_word;
 
 use super::{FileTerms, lines};
 
-/// The key in a patch that stands for any setting.
+/// The placeholder in advice that names no particular setting.
 const ANY_KEY: &str = "KEY";
 
 /// The step that a file's user takes instead of a command on a connector.
@@ -91,6 +95,7 @@ impl FileTerms {
     /// Returns the edit that gives a connector these settings.
     fn patch(&self, connector: &str, settings: &[Setting]) -> FileEdit {
         let path = &self.path;
+        // Only a new destination can get such a setting, and another name creates one.
         if settings.iter().any(|it| lines::needs_new_destination(&it.key)) {
             let part = self.describe(connector);
             let instruction =
@@ -105,13 +110,16 @@ impl FileTerms {
             FileEdit { lines, ..self.edit(format!("put these lines into {path}")) }
         };
 
-        // A patch keeps the stored position. A plan does that through such a change only on request.
+        // A plan refuses to change a fixed setting. `--in-place` changes it and keeps the stored
+        // position, as the patch would.
         if settings.iter().any(|it| lines::is_fixed(&it.key)) {
             edit.apply_command += " --in-place";
         }
         edit
     }
 
+    /// Returns the YAML of the settings, below the keys that lead to the connector's part of the
+    /// file.
     fn lines(&self, connector: &str, settings: &[Setting]) -> Vec<String> {
         let mut lines = if connector == self.pipeline {
             vec!["source:".to_owned()]

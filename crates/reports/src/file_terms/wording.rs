@@ -1,4 +1,9 @@
-//! Prints the parts of an `Advice` as a text and as the API's steps.
+//! Prints a remedy (`Advice`) as a text, and as the API's steps, from which a client builds
+//! buttons.
+//!
+//! A remedy is written for a user of `highwater connector` commands. For a pipeline that has a
+//! file, it is reworded: a command on a connector becomes an edit of the file, or a command on the
+//! pipeline.
 
 use highwater_api::build;
 use highwater_api::overview::Concern;
@@ -14,11 +19,14 @@ use super::{FileTerms, lines};
 pub(crate) enum Wording<'a> {
     /// The remedy is about something that has no file.
     Commands,
-    /// The remedy is about a part of this file's pipeline.
+    /// The remedy is about a part of this file's pipeline. Its commands, its phrases and the names
+    /// of its settings are replaced.
     File(&'a FileTerms),
-    /// The text comes from an operation on this file's pipeline. It names a setting as the file has it.
+    /// The text comes from an operation on this file's pipeline, such as a plan. It already names
+    /// settings as the file does, so only commands and phrases are replaced.
     Operation(&'a FileTerms),
-    /// The remedy is about something else, but can advise a change of this file's pipeline.
+    /// The remedy is about something else. Only its commands on this file's connectors are
+    /// replaced.
     BesideFile(&'a FileTerms),
 }
 
@@ -43,7 +51,7 @@ impl<'a> Wording<'a> {
         concern.steps = steps;
     }
 
-    /// Prints a remedy that has travelled as text.
+    /// Parses a remedy that was received as plain text, and prints it again.
     pub(super) fn reword(self, text: &str) -> String {
         self.print(&Advice::read(text)).text
     }
@@ -95,6 +103,7 @@ impl<'a> Wording<'a> {
 }
 
 impl PrintedAdvice {
+    /// Appends a step, and merges adjacent sentences into one step.
     fn add(&mut self, step: RemedyStep) {
         self.text += &step.text;
         match self.steps.last_mut() {

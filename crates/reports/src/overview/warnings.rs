@@ -27,17 +27,19 @@ pub(super) fn details(
 
     let mut details = Vec::new();
     for text in &entry.warnings {
-        // Several warnings can share a line, such as a remedy. `false` sorts first, so one that is not
-        // acknowledged decides.
+        // Several coded warnings can share a text, such as a remedy. `false` sorts first, so the
+        // text counts as acknowledged only if all of them are.
         let matching = coded.iter().filter(|it| it.text == *text);
         let own = matching.min_by_key(|it| is_covered(all, &entry.name, it));
         let acknowledged = own.is_some_and(|it| is_covered(all, &entry.name, it));
         let code = own.map_or(warning_code::OTHER, |it| &it.code);
+        // For a repairable code, the acknowledgement states that the destination was repaired.
         if acknowledged && is_repairable(code) {
             continue;
         }
 
         let mut subjects = own.map(|it| it.subjects.clone()).unwrap_or_default();
+        // The connector is the default subject, unless that would offer to acknowledge it whole.
         if subjects.is_empty() && !can_end_by_command(code) {
             subjects.push(entry.name.clone());
         }
@@ -66,7 +68,8 @@ pub(super) fn mark_acknowledged(streams: &mut [StreamStatus], all: &[Acknowledge
     }
 }
 
-/// Returns the warning about records that retention has deleted. Only a receiver of events can accept it.
+/// Returns the warning about records that retention has deleted before the sink read them. A
+/// receiver of events can acknowledge it. Any other destination must be repaired.
 fn retention_warning(status: &DetailedStatus) -> Option<CodedWarning> {
     let is_of_events = status.task_fact("missed_changes").is_some();
     let code = if is_of_events { MISSED_CHANGES } else { "SINK_MOVED" };
