@@ -1,9 +1,11 @@
 //! Chooses the small tables that the audit compares together, and records those that match. No I/O.
 //!
-//! A group can only show that a table is equal. Any other table gets a pass of its own.
+//! A pass compares one whole table, in ranges of at most `RANGE_ROWS` rows. A step is one period of
+//! the audit's work. The ledger stores the result of each table's passes. Times are milliseconds
+//! since the Unix epoch.
 //!
-//! A pass compares one whole table, in ranges of at most `RANGE_ROWS` rows. A step is one period of the audit's
-//! work. The ledger stores the result of each table's passes.
+//! A group saves the cost of a pass for each small table. It can only show that a table is equal,
+//! so any other table gets a pass of its own.
 
 use std::collections::BTreeSet;
 
@@ -59,7 +61,8 @@ impl Ledger {
 }
 
 impl TableLedger {
-    /// Returns true for a small table of which nothing is known that needs a pass of its own.
+    /// Returns true for a small table that is not left out (`gap`), has no known difference, and
+    /// has no unfinished or failed pass.
     const fn can_join_group(&self) -> bool {
         self.rows <= RANGE_ROWS / 2
             && self.gap.is_none()

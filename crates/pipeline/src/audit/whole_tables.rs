@@ -1,11 +1,14 @@
-//! The audit's step for a target that is not a database, and so cannot compute the checksum of a range.
+//! The audit's step for a target that is not a database, and so cannot compute range checksums.
 //!
-//! It compares a few tables whole, as `verify` does. A difference is confirmed only if further
-//! comparisons find it too, each after the target has passed a barrier.
+//! A step lists the source's tables, and compares a few of them whole, as `verify` does. A
+//! difference is confirmed only if further comparisons find it too, each after the target has
+//! passed a barrier. The target then has every change that was committed before the barrier was
+//! requested. A difference that does not repeat is unsettled: the row counts as neither equal nor
+//! different.
 //!
-//! Once the target has passed a barrier, it has every change that was committed before the barrier was
-//! requested. A difference that does not repeat is unsettled: the row counts as neither equal nor different.
-//! The ledger stores each table's result, and the meter counts the time for which the audit keeps databases busy.
+//! The ledger stores each table's result. The meter counts the time for which the audit keeps
+//! databases busy: `wait` leaves the time of a future out, and `charged` adds an estimate. A
+//! `Hindrance` is the reason why a step ends early.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -28,6 +31,7 @@ use crate::verify::rows::UncapturedColumns;
 use crate::verify::stops::{TableStops, stop_of, table_stops};
 
 const TABLES_PER_STEP: usize = 20;
+/// The number of further comparisons that must find a difference again.
 const CONFIRMATIONS: usize = 2;
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -58,10 +62,18 @@ struct WholeTables {
 /// The findings of the comparisons in one table and its partitions.
 #[derive(Default)]
 struct TableFinding {
+    /// The result for the rows. The ledger records a whole table as a single range. Until the last
+    /// confirmation, `range.confirmed` has only candidates.
     range: RangeResult,
-    /// The columns that the target lacks. `None` if it lacks nothing, and empty if it lacks the table.
-    lacking: Option<Vec<String>>,
+    lacking: Option<Lacking>,
     error: Option<String>,
+}
+
+/// The part of a table's definition that the target does not have.
+#[derive(PartialEq, Eq)]
+enum Lacking {
+    Table,
+    Columns(Vec<String>),
 }
 
 pub(super) struct WholeTableStep<'a, S> {
@@ -103,23 +115,25 @@ impl<S: AuditServer> WholeTableStep<'_, S> {
 
     /// Logs in. Returns `None` if the source captures no database yet.
     async fn open_source(&mut self) -> Result<Option<SourceSession>, Hindrance> {
+        // A rejected login is not repeated with the same settings, which could lock the account.
         self.schedule.allow_logins(&self.observation.settings)?;
-        let Observation { pipeline, settings: [settings, _], .. } = &self.observation;
+        let Observation { pipeline, settings: [source_settings, _], .. } = &self.observation;
 
-        let opened = match pipeline.addresses(settings)?.into_iter().next() {
+        let opened = match pipeline.addresses(source_settings)?.into_iter().next() {
             Some(address) => {
                 let database = Box::pin(Database::connect(&address, "source", STATEMENT_TIMEOUT));
                 database.await.map(|it| Some(SourceSession::Sql(Box::new(it), Box::new(address))))
             }
             None => {
-                let rows = pipeline.open_rows(settings, STATEMENT_TIMEOUT, UncapturedColumns::Skip);
+                let rows =
+                    pipeline.open_rows(source_settings, STATEMENT_TIMEOUT, UncapturedColumns::Skip);
                 rows.await.map(|rows| rows.map(SourceSession::Rows))
             }
         };
 
         match opened {
             Err(Error { cause: Cause::Login, what, .. }) => {
-                self.schedule.note_rejection(Side::Source, settings, &what);
+                self.schedule.note_rejection(Side::Source, source_settings, &what);
                 Err(Hindrance::Login(Side::Source, what))
             }
             opened => Ok(opened?),
@@ -193,6 +207,7 @@ impl<S: AuditServer> WholeTableStep<'_, S> {
         let sink = self.observation.connectors().sink;
 
         let began = Instant::now();
+        // `&()` is an operator that prints nothing.
         let comparison = match session {
             SourceSession::Sql(database, address) => {
                 let source = SourceTables::new(*database, &address, &listed, options);
@@ -242,12 +257,18 @@ impl<S: AuditServer> WholeTableStep<'_, S> {
         Ok(())
     }
 
+    /// Ends the table's pass in the ledger, and gives a difference its remedy.
     fn record(&self, ledger: &mut Ledger, tables: &WholeTables, name: &str, finding: TableFinding) {
         let TableFinding { range, lacking, error } = finding;
         let entry = ledger.table(name);
         if let Some(what) = error {
             entry.fail(&status_text(self.server, &what), now());
-        } else if let Some(columns) = lacking {
+        } else if let Some(lacking) = lacking {
+            // The ledger stores a missing table as an empty list.
+            let columns = match lacking {
+                Lacking::Table => Vec::new(),
+                Lacking::Columns(columns) => columns,
+            };
             entry.note_lacking(columns, now());
         } else {
             // The comparison has read every row, so it replaces all that was known.
@@ -324,8 +345,10 @@ impl TableFinding {
         if let Some(error) = &report.error {
             self.error = Some(error.what.clone());
         }
-        if report.is_missing || !report.missing_columns.is_empty() {
-            self.lacking = Some(report.missing_columns.clone());
+        if !report.missing_columns.is_empty() {
+            self.lacking = Some(Lacking::Columns(report.missing_columns.clone()));
+        } else if report.is_missing {
+            self.lacking = Some(Lacking::Table);
         }
 
         self.range.rows += report.rows;
@@ -394,7 +417,8 @@ mod tests {
 
     #[test]
     fn a_column_that_is_missing_once_is_neither_a_difference_nor_a_match() {
-        let later = TableFinding { lacking: Some(vec!["a".to_owned()]), ..TableFinding::default() };
+        let lacking = Some(Lacking::Columns(vec!["a".to_owned()]));
+        let later = TableFinding { lacking, ..TableFinding::default() };
         let finding = later.confirming(&with_missing(&["1"]));
 
         assert!(!finding.is_different() && finding.error.is_some());
