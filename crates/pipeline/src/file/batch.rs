@@ -17,6 +17,7 @@ const EXAMPLE: &str = "write batch: {size: 100, wait: 200ms}";
 /// The limits of a webhook's batches.
 #[derive(Clone)]
 pub(crate) struct WrittenBatch {
+    /// The line of `batch` in the file, or 0 in an export.
     pub(crate) line: usize,
     size: u32,
     wait_ms: Option<u32>,
@@ -38,7 +39,8 @@ impl WrittenBatch {
         Ok(Self { line, size, wait_ms })
     }
 
-    /// Moves the settings out of `rest` if `batch` expresses them exactly.
+    /// Builds `batch` for the export of a stored webhook, and removes its settings from `rest`.
+    /// Returns `None`, and leaves `rest` alone, unless `batch` expresses them exactly.
     pub(crate) fn take(rest: &mut Settings) -> Option<Self> {
         let size =
             exact_number(rest.get(SIZE_SETTING)?).filter(|it| (1..=MAX_SIZE).contains(it))?;

@@ -1,4 +1,14 @@
-//! The member `documents`, which nests the rows of other tables in a table's rows.
+//! Reads and writes a destination's `documents`, which nests other tables' rows in a table's rows.
+//!
+//! ```yaml
+//! documents:
+//!   orders: {customer: {one: customers}, lines: {many: order_lines, by: order_id}}
+//! ```
+//!
+//! `orders` is a root, and `customer` and `lines` are its members. `with` gives a member its own
+//! members. The tree becomes one JSON setting in `of_kind`, which has the keys that only some kinds
+//! of destination accept. JSON has no line numbers, so `document_lines` keeps them for later
+//! errors.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +25,8 @@ const MEMBER_KEYS: &[&str] = &["one", "many", "by", "with"];
 type Result<T> = std::result::Result<T, Mistake>;
 
 impl DestinationSpec {
-    /// Reads the member. The destination's `mode` and `expire` must have been read.
+    /// Takes `documents` from the destination's unread keys. `mode` and `expire` must have been
+    /// read.
     pub(super) fn read_documents(&mut self, members: &mut UnreadMembers) -> Result<()> {
         let Some(node) = members.take(DOCUMENTS) else { return Ok(()) };
         let line = node.line;
@@ -45,7 +56,8 @@ impl DestinationSpec {
     }
 }
 
-/// Reads the fields of a root or of a `with`, and adds the line of each to `lines`.
+/// Reads the members of a root or of a `with`, and adds the line of each to `lines`. `subject`
+/// names the node in errors, and `outer_key` is its key in `lines`.
 fn read_members(
     node: YamlNode,
     subject: &str,

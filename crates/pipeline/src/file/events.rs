@@ -1,4 +1,8 @@
-//! Reads and writes the keys of a destination of events. Each stands for one setting, whose value is JSON.
+//! Reads and writes the keys that decide a destination's events: `when`, `outbox` and
+//! `message_key`.
+//!
+//! Each stands for one setting, whose value is JSON. `read` converts a file's YAML to that JSON.
+//! For the export of a stored destination, `take` and `to_lines` convert it back.
 
 use std::collections::BTreeMap;
 
@@ -22,8 +26,10 @@ pub(crate) struct EventKey {
     pub(crate) setting: &'static str,
     /// Whether a sink needs `mode: events` for it.
     pub(crate) needs_events: bool,
+    /// Whether a stream accepts it too.
     pub(crate) is_for_streams: bool,
-    /// Returns the setting's value. Written as YAML, that JSON must be read as the same value.
+    /// Converts the key's YAML to the setting's JSON. An export writes that JSON as YAML, so this
+    /// function must accept its own result.
     read: fn(YamlNode) -> Result<String>,
 }
 
@@ -68,7 +74,8 @@ impl WrittenEvents {
         Ok(written)
     }
 
-    /// Moves each setting out of `rest` that a file's key expresses exactly.
+    /// Moves each setting out of `rest` that survives the conversion to YAML and back. Any other
+    /// stays, so that applying an export changes nothing.
     pub(crate) fn take(rest: &mut Settings) -> Self {
         let mut written = Self::default();
         for event_key in EVENT_KEYS {

@@ -1,4 +1,9 @@
-//! Reads and writes one mask.
+//! Reads and writes the YAML of one mask, which replaces the values of a column or of a JSON field.
+//!
+//! Any text other than `hash` and `null` is a constant, so a misspelled mask would silently give
+//! every row that text. An unquoted (plain) word is therefore rejected if it is in
+//! `LIKELY_MASK_NAMES`. It is doubtful if it is in `GENERATOR_NAMES`, as is any text that looks
+//! like a template. The plan warns of a doubtful constant.
 
 use std::collections::BTreeMap;
 
@@ -127,6 +132,7 @@ fn shape_hash(hash: YamlNode, keep_first: Option<YamlNode>) -> Result<MaskSpec> 
     Ok(MaskSpec::ShapeHash { keep_first })
 }
 
+/// Formats a mask so that [`mask_of`] reads the same mask, without a doubtful constant.
 pub(super) fn mask_text(mask: &MaskSpec) -> String {
     match mask {
         MaskSpec::Null => "null".to_owned(),

@@ -1,4 +1,4 @@
-//! Reads a destination's `message_key`.
+//! Reads a destination's `message_key`: by table, the columns that order and key its events.
 
 use highwater_cdc::rules::events::MessageKeys;
 
@@ -12,7 +12,7 @@ pub(crate) const KEY: &str = "message_key";
 
 const EXAMPLE: &str = "write message_key: {order_lines: [order_id]}";
 
-/// Returns the value of the sink's setting.
+/// Returns the value of the sink's setting, a JSON object with a list of columns for each table.
 pub(super) fn read(node: YamlNode) -> Result<String, Mistake> {
     if !matches!(&node.content, YamlContent::Map(entries) if !entries.is_empty()) {
         return Err(Mistake::new(node.line, "message_key names no table", EXAMPLE));

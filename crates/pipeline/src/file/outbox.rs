@@ -1,4 +1,8 @@
-//! Reads a destination's key `outbox`.
+//! Reads a destination's `outbox`, and checks it against the destination's other keys.
+//!
+//! An outbox is a table into which the application inserts its events, or a prefix of PostgreSQL's
+//! logical decoding messages. The destination sends the events' payloads. It gets the changes of
+//! another table only if `tables` lists that table.
 
 use highwater_cdc::rules::events::outbox::{
     MEMBERS, Outbox, OutboxMembers, SETTING, TABLE, members_of, prefix_of,
@@ -14,7 +18,7 @@ use crate::listing::listed;
 
 type Result<T> = std::result::Result<T, Mistake>;
 
-/// Returns the value of the setting.
+/// Returns the value of the setting, a JSON object with the members that the file has.
 pub(super) fn read(node: YamlNode) -> Result<String> {
     let line = node.line;
     if !matches!(node.content, YamlContent::Map(_)) {
@@ -51,7 +55,8 @@ impl DestinationSpec {
         Some(Text { value: members_of(value)?.remove(TABLE)?, line: *line })
     }
 
-    /// Names all that a destination with an outbox gets, for a sentence of the plan.
+    /// Describes everything that the destination gets, for the plan. Returns `None` without an
+    /// outbox.
     pub(crate) fn describe_outbox(&self) -> Option<String> {
         let table = self.outbox_table().map(|table| table.value);
         let events = if let Some(table) = &table {
@@ -71,6 +76,7 @@ impl DestinationSpec {
     /// Rejects a `when` or `message_key` for the outbox's table. The first could drop all its events,
     /// and the second would be ignored.
     fn check_outbox_keys(&self, table: &str) -> Result<()> {
+        // Either name may lack the schema.
         let is_outbox = |name: &str| is_name_of(name, table) || is_name_of(table, name);
 
         if let Some(Text { value, line }) = self.events.get(WHEN)

@@ -1,4 +1,6 @@
 //! The members of a destination that is a cache or a search index: `keys`, `expire` and `indexes`.
+//!
+//! They are kept in `of_kind`, which has the members that only some kinds of destination accept.
 
 use serde_json::{Map, Value};
 
@@ -30,7 +32,8 @@ impl DestinationSpec {
         let line = node.line;
         let templates = read_templates(node)?;
 
-        // An application's key has no default form, so only the tables with a template are of use.
+        // Invalidation deletes the application's own keys, which have no default form. Without
+        // `tables`, it therefore selects the tables that have a template.
         if self.invalidates() && self.part.selection.tables.is_empty() {
             let tables = templates.keys().map(|table| Text { value: table.clone(), line });
             self.part.selection.tables.extend(tables);

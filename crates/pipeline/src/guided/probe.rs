@@ -1,4 +1,6 @@
-//! Sends the test request of a webhook that does not exist yet.
+//! Sends a test request to a webhook's receiver when the guided start only checks a new pipeline.
+//!
+//! The webhook's connector does not exist yet, so the request is built from its planned settings.
 
 use highwater_connector::SinkConnector as _;
 use highwater_control::error::{CommandError, Exit, listed};

@@ -1,4 +1,6 @@
-//! The platform of a caller that has only the REST API.
+//! The `Platform` for a guided start that runs outside the server, and has only its REST API.
+//!
+//! A platform gives the planner the server's state and actions that no route exposes.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +12,9 @@ use serde_json::Value;
 
 use crate::model::{Platform, StoredConnector};
 
-/// Shows no other pipeline, and stores no record. That is enough for a new pipeline under a free
-/// name, which the server then adopts like a command's.
+/// Shows no other pipeline, and stores no record. That is enough to create a pipeline under an
+/// unused name. The server then recognizes it by its connectors, like one that `capture` or
+/// `replicate` has created.
 pub(super) struct RestOnly;
 
 #[async_trait(?Send)]

@@ -1,6 +1,8 @@
-//! Translates a request into the specification that its pipeline file would have. No I/O.
+//! Translates a request of the guided start into the specification that a pipeline file would have.
+//! No I/O.
 //!
-//! The parts get the names that `capture` and `replicate` give them, so those commands find them.
+//! The guided start creates a pipeline from a form. Its connectors and its stream get the names
+//! that `capture` and `replicate` would give them, so those commands find them.
 
 use highwater_connector::url_passwords;
 use highwater_control::endpoint::TARGET_PASSWORD;

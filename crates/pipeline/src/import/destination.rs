@@ -100,6 +100,7 @@ impl Translator<'_> {
         })
     }
 
+    /// Takes the keys about records and topics, and returns them under the destination's names.
     fn take_record_settings(&mut self) -> Settings {
         // Debezium leaves out truncates by default.
         let mut values = Settings::from([(SKIPPED_OPERATIONS.to_owned(), "t".to_owned())]);
@@ -138,6 +139,8 @@ impl Translator<'_> {
             converters.extend(self.take_all(&key));
         }
 
+        // `Translation` maps the converters to a destination's settings. The empty arguments stand
+        // for a source and a destination that set nothing else.
         let translation = Translation::of(&Settings::new(), &converters);
         for problem in &translation.problems {
             self.list_untranslated(&problem.key, &problem.message);
@@ -151,6 +154,8 @@ impl Translator<'_> {
         values.extend(equivalents);
     }
 
+    /// Discards the keys of all transforms and predicates, and lists each transform as
+    /// untranslated.
     fn list_transforms(&mut self) {
         let options = self.take_all("transforms");
         self.take_all("predicates");

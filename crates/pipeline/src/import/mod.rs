@@ -60,6 +60,7 @@ pub fn translate_connector(
     let mut translator =
         Translator { rest: config, choices, untranslated: Vec::new(), notes: Vec::new() };
 
+    // The order matters: the source comes last, because it gets all keys that remain.
     let address = translator.address()?;
     let destination = translator.destination(&address)?;
     let spec = PipelineSpec {
@@ -80,6 +81,7 @@ pub fn translate_connector(
     Ok(ImportedPipeline { text: lines.join("\n"), untranslated, notes })
 }
 
+/// The state of one translation. Each step takes the keys that it translates out of `rest`.
 struct Translator<'a> {
     /// The settings that no part of the file has taken yet.
     rest: Settings,
@@ -119,6 +121,8 @@ impl Translator<'_> {
         if is_secret && !is_reference(&value) { self.variable_for(key) } else { value.into() }
     }
 
+    /// Returns a reference to an environment variable for `key`, and notes that the user must set
+    /// it.
     fn variable_for(&mut self, key: &str) -> Text {
         let name = key.replace(|it: char| !it.is_ascii_alphanumeric(), "_").to_uppercase();
         self.notes.push(safe(format!(

@@ -1,4 +1,9 @@
-//! Prepares the start of an imported file at Debezium's offset.
+//! Prepares the start of an imported pipeline file at Debezium's offset. No I/O.
+//!
+//! The user may have edited the file, so `highwater connector import --pipeline` checks it again
+//! here. The command stores Debezium's offset in a holder: a connector that has the pipeline's name
+//! and never runs. The source that replaces the holder resumes from that offset, and writes its
+//! changes to the trail, the topic from which the destinations read.
 
 use highwater_cdc::rules::events::BEGIN;
 use highwater_control::error::CommandError;
@@ -10,7 +15,7 @@ use crate::file::PipelineSpec;
 use crate::plan::wanted::CLASS;
 use crate::source::plan::TRAIL;
 
-/// The keys of a connector for which a file has the source's URL.
+/// Debezium's keys that a pipeline file has as the source's URL, and not among its settings.
 const URL_KEYS: [&str; 5] =
     ["database.hostname", "database.port", "database.user", "database.dbname", "database.names"];
 
@@ -52,6 +57,8 @@ pub fn offset_holder(
     Ok(holder)
 }
 
+/// Fails unless the source resumes from Debezium's offset, and no destination can skip the first
+/// changes after it. The offset belongs to a `topic.prefix` (`TRAIL`), and in PostgreSQL to a slot.
 fn require_same_position(
     spec: &PipelineSpec,
     config: &Settings,
