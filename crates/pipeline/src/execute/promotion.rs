@@ -1,4 +1,7 @@
-//! Keeps the progress of a promotion in its pipeline's record, and removes the promoted copy's sink.
+//! The server's side of a promotion, which hands a copy over to applications.
+//!
+//! `highwater pipeline promote` reports the promotion first as begun and then as complete, and may
+//! repeat either report. The pipeline's record stores each. A complete one deletes the copy's sink.
 
 use highwater_api::cutover::Promotion;
 use highwater_control::error::CommandError;
@@ -25,7 +28,7 @@ pub async fn store_promotion(
 
     let mut copies = pipeline.members.iter().filter(|it| it.kind == Kind::Copy);
     let Some(copy) = copies.find(|it| it.key == promotion.destination) else {
-        // The answer to an earlier request may have been lost.
+        // The sink is already deleted if this request repeats one whose answer was lost.
         let mut earlier = record.promotions.into_iter();
         return earlier
             .find(|it| it.is_complete && it.destination == promotion.destination)
@@ -36,12 +39,13 @@ pub async fn store_promotion(
     };
 
     let sink = &copy.stored.name;
+    // A connector file that declares the sink would create it again.
     require_unmanaged(context, std::iter::once(sink)).await?;
     promotion.sink.clone_from(sink);
     record.promotions.retain(|it| it.sink != *sink);
     record.promotions.push(promotion.clone());
 
-    // The record comes first, so that no file creates the sink again.
+    // Store the record before deleting the sink, or a pipeline file could create the sink again.
     if promotion.is_complete {
         record.forget_sink(sink);
     }

@@ -1,5 +1,8 @@
 //! Makes the changes that a plan refuses and an operator accepts with `--in-place`, such as the new
 //! address of a database that has moved.
+//!
+//! The refusal carries the change, as `details.in_place`. It is patched into the stored connector,
+//! which keeps its position. The next plan then finds no difference in those settings.
 
 use highwater_api::lifecycle::{FileRequest, PipelinePlan, PlanState};
 use highwater_control::error::CommandError;
@@ -16,8 +19,9 @@ use crate::plan::effects::VALUE_FILTERS;
 
 type Result<T> = std::result::Result<T, CommandError>;
 
-/// Applies a file. If the request allows it, each refused change is stored, and the file is tried again.
-/// The checks need the stored connectors at their new addresses, so these changes cannot wait for them.
+/// Applies a file. If the request allows it, each refused change is stored, and the file is
+/// retried. A change is stored before the file is checked, because the checks connect to the stored
+/// addresses.
 pub(super) async fn apply(
     context: Context<'_>,
     request: &FileRequest,
@@ -54,7 +58,8 @@ fn is_accepted(request: &FileRequest, change: &InPlaceChange) -> bool {
     request.in_place && (request.yes || !may_reveal(change))
 }
 
-/// Returns true if the change needs consent too. Once it is stored, no plan would ask for that.
+/// Returns true if the change touches a setting that can hide values, and so also needs `--yes`.
+/// Once it is stored, no plan would ask for that consent.
 fn may_reveal(change: &InPlaceChange) -> bool {
     change.settings.keys().any(|key| VALUE_FILTERS.iter().any(|start| key.starts_with(start)))
 }

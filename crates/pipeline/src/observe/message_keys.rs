@@ -29,12 +29,12 @@ use crate::plan::unmet_needs::{RowNeed, UnmetNeed, UnmetNeeds};
 type Result<T> = std::result::Result<T, CommandError>;
 
 /// Returns a sink's message keys. The sink's own check reports invalid ones.
-fn stored_keys(config: &Settings) -> MessageKeys {
+fn keys_of(config: &Settings) -> MessageKeys {
     MessageKeys::parse(setting(config, MESSAGE_KEY)).unwrap_or_default()
 }
 
 fn has_keys_to_check(destination: &DestinationChange<'_>) -> bool {
-    !destination.is_empty() && !stored_keys(&destination.change.after).is_empty()
+    !destination.is_empty() && !keys_of(&destination.change.after).is_empty()
 }
 
 fn parents_of<'c>(catalog: &'c SourceCatalog, table: &str) -> &'c [String] {
@@ -85,7 +85,8 @@ impl Checks<'_> {
         Ok(())
     }
 
-    /// Checks one destination's keys, and returns the tables whose old rows a new key needs but lacks.
+    /// Checks one destination's keys, and returns the tables whose old rows a new key needs but
+    /// lacks.
     fn message_key_need<'c>(
         &self,
         changes: &Changes<'_>,
@@ -95,8 +96,8 @@ impl Checks<'_> {
         let spec = destination.wanted.spec;
         let line = spec.events.get(KEY).map_or(spec.part.line, |text| text.line);
         let config = &destination.change.after;
-        let keys = stored_keys(config);
-        let earlier = destination.change.before.as_ref().map(stored_keys).unwrap_or_default();
+        let keys = keys_of(config);
+        let earlier = destination.change.before.as_ref().map(keys_of).unwrap_or_default();
 
         let received = selected_by(config, catalog, catalog.described());
 
@@ -114,6 +115,8 @@ impl Checks<'_> {
             }
         }
 
+        // `catalog.old_values` lists the tables whose old rows are not logged. A polled source sees
+        // only the present version of a row, so it has old rows for no table.
         let mut tables = Vec::new();
         for DescribedTable { description, .. } in &received {
             let name = &description.table;
@@ -169,6 +172,7 @@ fn received_key_columns<'t>(
     catalog: &SourceCatalog,
     config: &Settings,
 ) -> std::result::Result<Vec<&'t Column>, MessageKeyError> {
+    // A lineage is the history of the tables' names. With one version, only present names match.
     let mut lineage = Lineage::default();
     lineage.add(Arc::clone(table));
     let keys = MessageKeys([(table.table.clone(), names.to_vec())].into());
@@ -185,6 +189,8 @@ fn received_key_columns<'t>(
     let mut table_names = parents_of(catalog, &table.table).to_vec();
     table_names.push(table.table.clone());
 
+    // Three things can hide a column: the source's exclusions, the destination's rules (its shape),
+    // and the destination's `exclude_columns`.
     for column in &columns {
         let mut of_source = catalog.tables.get(&table.table).into_iter().flatten();
         let mut of_shape = shape.iter().flat_map(|shape| shape.columns());

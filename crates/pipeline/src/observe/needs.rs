@@ -37,11 +37,12 @@ type Result<T> = std::result::Result<T, CommandError>;
 /// The tables that a destination begins to get, and to which its stored conditions are therefore new.
 #[derive(Default)]
 struct JoiningTables {
-    /// Those that no longer wait for a review.
+    /// The tables that no longer wait for a review.
     released: BTreeSet<String>,
-    /// The destination's stored lists of tables.
+    /// The destination's stored lists of tables. A table that they do not select is joining.
     earlier_lists: Option<Narrowing>,
-    /// The tables that the source has described, if its selection changes.
+    /// The tables that the source has described so far. Any other is joining. `None` if the
+    /// source's selection does not change.
     captured: Option<BTreeSet<String>>,
 }
 
@@ -91,6 +92,8 @@ impl Checks<'_> {
         }
     }
 
+    /// Adds the destinations whose `where`, or whose `http.rules` in a webhook that keeps a copy,
+    /// need old rows that the source does not log.
     async fn check_old_rows(&self, changes: &Changes<'_>, unmet: &mut UnmetNeeds) -> Result<()> {
         let source = &changes.source.after;
         let joining = Box::pin(self.joining_tables(changes)).await?;
@@ -212,17 +215,17 @@ fn filter_need<'a>(
 
     let lists = table_lists(&change.after)?;
     let tables = unlogged_tables(catalog, |one_table| {
-        blocked_rule(&shape, &earlier, joining, &lists, one_table).is_some()
+        condition_without_old_rows(&shape, &earlier, joining, &lists, one_table).is_some()
     });
     let one_table = catalog_of_one_table(tables.first()?, catalog);
-    let first = blocked_rule(&shape, &earlier, joining, &lists, &one_table)?;
+    let first = condition_without_old_rows(&shape, &earlier, joining, &lists, &one_table)?;
     let line = part.shape.line_of(WHERE, &first, None).unwrap_or(part.line);
     Some(UnmetNeed { destination: &wanted.spec.key, line, need: RowNeed::Filter, tables })
 }
 
 /// Finds a condition that needs old rows of the one table in `catalog`, and returns the table's name in
 /// that rule. The condition counts only if it has changed, or the table is joining.
-fn blocked_rule(
+fn condition_without_old_rows(
     shape: &DestinationShape,
     earlier: &ShapeSpec,
     joining: &JoiningTables,
@@ -233,6 +236,7 @@ fn blocked_rule(
     selected.retain(|table| lists.selects_partition(table, parents_of(catalog, table)));
     let is_joining = selected.iter().any(|it| joining.contains(it, parents_of(catalog, it)));
     let findings = shape.check_selected(catalog, &selected).into_iter();
+    // An error with SQL is one that the logging of old rows would fix.
     let mut tables =
         findings.filter(|it| it.sql.is_some() && !it.is_warning).map(|it| it.error.table);
 
@@ -246,6 +250,7 @@ fn parents_of<'a>(catalog: &'a SourceCatalog, table: &str) -> &'a [String] {
     catalog.parents.get(table).map_or(&[][..], Vec::as_slice)
 }
 
+/// Returns the need of the new `http.rules` of a webhook that keeps a copy.
 fn copy_rules_need<'a>(
     destination: &'a DestinationChange<'_>,
     catalog: &'a SourceCatalog,
@@ -266,6 +271,7 @@ fn new_copy_rules(destination: &DestinationChange<'_>) -> Option<Rules> {
     new_rules(destination).map(|[_, new]| new)
 }
 
+/// Returns the tables whose updates can reach `webhook` without their unchanged values.
 fn partial_tables<'a>(
     webhook: &ReplacingWebhook,
     catalog: &'a SourceCatalog,
@@ -301,8 +307,9 @@ fn replacing_webhook(config: &Settings) -> Option<ReplacingWebhook> {
     ReplacingWebhook::of(|key| setting(config, key))
 }
 
-/// Returns the source's new settings with its stored choice of tables and values, if that differs.
-/// The stored login may no longer work.
+/// Returns the source's new settings with its stored choice of tables and values, or `None` if that
+/// choice does not change. The stored settings are not used whole, because their login may no
+/// longer work.
 fn with_stored_selection(source: &Change) -> Option<Settings> {
     let stored = source.before.as_ref()?;
 

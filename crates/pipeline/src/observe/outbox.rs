@@ -14,8 +14,8 @@ use crate::model::pipeline::Kind;
 use crate::plan::changes::{Changes, DestinationChange};
 use crate::source::spelling::split_column;
 
-/// Returns the outbox table of a destination that the file changes. With `rename`, the catalog does not
-/// have the names that count, so only the sink can check them.
+/// Returns the outbox of a new or changed destination, if it is a table. Returns `None` for a
+/// destination with `rename`: the catalog lacks the new names, so only the sink can check them.
 fn changed_outbox(
     DestinationChange { wanted, change, .. }: &DestinationChange<'_>,
 ) -> Option<Outbox> {
@@ -45,8 +45,9 @@ impl Checks<'_> {
         }
 
         let Some(catalog) = self.rule_catalog(&changes.source.after).await? else { return Ok(()) };
-        // Only a webhook or Kafka can have an outbox, so `Kind::Copy` means Kafka here.
         for (wanted, outbox) in changed {
+            // Only a webhook or Kafka can have an outbox, so `Kind::Copy` means Kafka here.
+            let needs_topic = wanted.kind == Kind::Copy;
             let line = wanted.spec.events.get(SETTING).map_or(wanted.part.line, |text| text.line);
             for (table, columns) in
                 catalog.tables.iter().filter(|(name, _)| outbox.has_table(name, None))
@@ -56,7 +57,7 @@ impl Checks<'_> {
                     Vec::from_iter(captured.map(|column| column.described.name.as_str()));
                 names.retain(|name| !is_excluded(wanted.spec, table, name));
                 outbox
-                    .check_columns(&names, wanted.kind == Kind::Copy)
+                    .check_columns(&names, needs_topic)
                     .map_err(|it| self.wanted.spec.mistake(line, it.cause, it.suggestion))?;
             }
         }

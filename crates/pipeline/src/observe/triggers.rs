@@ -22,7 +22,8 @@ fn stored_when(config: &Settings) -> When {
     When::parse(setting(config, WHEN)).unwrap_or_default()
 }
 
-/// Returns the entries of a destination's `when` that name other tables or columns than before.
+/// Returns the table of each entry of a destination's `when` that names another table or other
+/// columns than before. A change of the operations alone needs no check.
 fn new_entries(DestinationChange { change, .. }: &DestinationChange<'_>) -> Vec<String> {
     let earlier = change.before.as_ref().map(stored_when).unwrap_or_default();
     let when = stored_when(&change.after);
@@ -50,7 +51,8 @@ impl Checks<'_> {
         Ok(())
     }
 
-    /// Fails if a trigger would silently lose the changes that ServiceNow reports as another operation.
+    /// Fails if a trigger would silently lose changes. A polled source, such as ServiceNow, sees
+    /// only the present version of a row, so it can report an insert as an update.
     fn refuse_polled_writes(
         &self,
         changes: &Changes<'_>,
@@ -66,6 +68,8 @@ impl Checks<'_> {
         Err(self.wanted.spec.mistake(line, cause, "write insert and update together, without of"))
     }
 
+    /// Checks one destination's new entries, and returns the tables whose old rows they need but
+    /// lack.
     fn trigger_need<'c>(
         &self,
         destination: &'c DestinationChange<'_>,

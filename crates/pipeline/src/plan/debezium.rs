@@ -23,7 +23,8 @@ pub(super) const KAFKA_SCHEME: &str = "kafka:";
 const TRANSFORMS: &str = "transforms";
 const CLEANUP_POLICY: &str = "kafka.topic.config.cleanup.policy";
 
-/// The settings that a source with a trail rejects and a destination has, each with its harmless values.
+/// The settings that belong in a Kafka destination, each with the values that a source may still
+/// have. A pipeline's source writes a trail, a topic whose records have one fixed form.
 const DESTINATION_ONLY: [(&str, &[&str]); 11] = [
     ("key.converter", &[""]),
     ("value.converter", &[""]),
@@ -145,7 +146,9 @@ pub(super) fn complete(
     Ok(())
 }
 
-/// Replaces the earlier equivalents with the present ones. The `written` settings stay.
+/// Replaces the earlier equivalents in `change.after` with the present ones. The `written` settings
+/// are the file's own, and stay. An equivalent that the stored destination has ignored is added
+/// only if the plan `can_ask` for consent.
 fn translate(source: &Change, written: &Settings, can_ask: bool, change: &mut Change) {
     let Change { before, after } = change;
     // The equivalents that the stored destination lacks. Adding one changes its records, which needs consent.

@@ -1,11 +1,12 @@
-//! The settings that a webhook of events gets without its file naming them, and the consent that a
-//! change of its events needs. No I/O.
+//! Plans the settings that a webhook of events gets implicitly, and the consent that a change of a
+//! destination's events needs. No I/O.
 //!
-//! An update crosses a `where` if the row matches only before or only after it. Version 1 of the events, the default
-//! of a stored webhook, rewrites it as a delete or an insert. Version 2 keeps it an update. A new webhook gets
-//! version 2, and a stored one changes to it only with consent.
+//! An update crosses a `where` if the row matches only before or only after it. Version 1 of the
+//! events, the default of a stored webhook, rewrites it as a delete or an insert. Version 2 keeps
+//! it an update. A new webhook gets version 2, and a stored one changes to it only with consent.
 //!
-//! A polled source sees only the present version of each row, so it has no old values.
+//! A polled source sees only the present version of each row. It cannot tell whether a row matched
+//! before, so a destination gets the key of each changed row that fails its `where`.
 
 use highwater_api::lifecycle::{Effect, PipelinePlan, PlanState, PlanStep};
 use highwater_cdc::rules::events::{BEGIN, WHEN, outbox};
@@ -45,11 +46,12 @@ fn rewrites_updates(config: &Settings) -> bool {
         && !has_value(config, VERSION, KEEPS_UPDATES)
 }
 
-/// Returns the warning for a destination whose readers see the keys of a polled source's failing rows.
+/// Returns the warning that a destination's readers see the keys of rows that fail its `where`. The
+/// caller must have checked that the source is polled.
 pub(crate) fn polled_key_warning(
     DestinationChange { wanted, change, .. }: &DestinationChange<'_>,
 ) -> Option<String> {
-    // A store of rows finds no row with such a key, and keeps no trace of the delete.
+    // A copy other than Kafka has no row with such a key, so the delete leaves no trace.
     if wanted.kind == Kind::Copy && !wanted.url.starts_with(KAFKA_SCHEME) {
         return None;
     }
@@ -161,8 +163,8 @@ pub(crate) fn steps(
     steps
 }
 
-/// Returns `Some` if only changes of the records' form wait for consent, so that the rest of the plan can be
-/// applied without them. It has the warning to print for each change that is then left out.
+/// Returns `Some` if only changes of the records' form wait for consent, so that the rest of the
+/// plan can be applied without them. The result has a warning for each change that is left out.
 pub(crate) fn sole_form_changes(plan: &PipelinePlan) -> Option<Vec<String>> {
     if plan.state != PlanState::Planned {
         return None;
@@ -172,6 +174,7 @@ pub(crate) fn sole_form_changes(plan: &PipelinePlan) -> Option<Vec<String>> {
     plan.steps.iter().filter(|step| step.effect.needs_consent()).map(kept_form_warning).collect()
 }
 
+/// Returns the warning for leaving out `step`, or `None` unless it only changes the records' form.
 fn kept_form_warning(step: &PlanStep) -> Option<String> {
     let part = &step.part;
     if step.names == [VERSION] {
@@ -195,12 +198,14 @@ pub(crate) fn export(stored: &Settings, rest: &mut Settings) {
         return;
     }
 
+    // A file with a `where` implies version 2, so only version 1 is written.
     if rewrites_updates(stored) {
         rest.insert(VERSION.to_owned(), REWRITES_UPDATES.to_owned());
     } else if stored_shape(stored).has_filters() {
         rest.remove(VERSION);
     }
 
+    // For a new webhook, `begin: snapshot` implies `SENDS_SNAPSHOT`.
     if has_value(stored, SENDS_SNAPSHOT, "true") && has_value(stored, BEGIN, "snapshot") {
         rest.remove(SENDS_SNAPSHOT);
         rest.insert(BEGIN.to_owned(), setting(stored, BEGIN).to_owned());

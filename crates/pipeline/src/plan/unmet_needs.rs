@@ -106,10 +106,12 @@ pub(crate) struct UnmetNeed<'a> {
     pub(crate) tables: Vec<&'a OldValues>,
 }
 
+/// An [`UnmetNeed`] that no longer borrows from the catalog.
 struct NeedEntry {
     destination: String,
     line: usize,
     need: RowNeed,
+    /// Each table's name, with the way in which the source can meet the need for it.
     provisions: Vec<(String, Provision)>,
 }
 
@@ -161,6 +163,7 @@ impl UnmetNeeds {
             Provision::Setting(_) | Provision::Impossible => None,
         }));
 
+        // The flag allows an automatic fix, so it is set only if SQL is enough for every table.
         error.details.lacks_old_rows = self.alterable().len() == self.provisions().count();
         let remedy = remedy![steps, "; or ", alternatives, "; then ", RETRY];
         Some(error.remedy(remedy.with_sql(statements)))

@@ -1,10 +1,14 @@
-//! Gives the destinations of a takeover the reviewed names that the copies have recorded (rule R16).
+//! Gives the destinations of a takeover the reviewed names that the copies have recorded (rule
+//! R16).
 //!
-//! A takeover is the setup of a pipeline by `--recover`. A table or column waits if nobody has reviewed it, and is
-//! not sent. A new destination counts everything present as reviewed, which would release what was waiting.
+//! A takeover is the setup of a pipeline by `--recover`. A table or column waits if nobody has
+//! reviewed it, and is not sent. A new destination counts everything present as reviewed, which
+//! would release what was waiting. The earlier pipeline has stored its reviewed names in its
+//! copies, so the takeover is checked twice:
 //!
-//! So `find` reads the names that the checks have found in the copies, and `restore` puts them into changes that
-//! are then checked again. `excuse_waiting` corrects the result of that second check.
+//! - The first check reads those records, and `find` picks each destination's names from them.
+//! - `restore` puts the names into unchecked changes, for the second check.
+//! - That check lists the names that a copy lacks. `excuse_waiting` removes those that still wait.
 
 use std::collections::BTreeMap;
 
@@ -20,6 +24,7 @@ use crate::plan::shape::settings::{set_reviewed, stored_shape};
 
 /// The names of one destination.
 struct RecordedReview {
+    /// The names that were reviewed in the earlier pipeline.
     recorded: ReviewedNames,
     /// The names that it would get if nothing waited.
     present: ReviewedNames,
@@ -48,6 +53,8 @@ impl RecordedReviews {
             changes.destinations.iter().enumerate()
         {
             let spec = stored_shape(&change.after);
+            // Only a new destination has lost its names, and only rules that need a review have
+            // any.
             let (None, Some(present)) = (&change.before, spec.reviewed()) else { continue };
 
             let part = (&*wanted.part.name, &change.after);
@@ -94,7 +101,8 @@ impl RecordedReviews {
     }
 }
 
-/// Names the `present` tables and columns that wait, as the comparison with a copy does.
+/// Returns the `present` tables and columns that wait. The texts must be spelled like those of
+/// `missing_from_copy`, with which they are compared.
 fn waiting_names(present: &ReviewedNames, sent: &ReviewedNames, holds_new: bool) -> Vec<String> {
     let mut waiting = Vec::new();
     for (table, columns) in present {

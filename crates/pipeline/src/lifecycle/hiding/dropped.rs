@@ -1,11 +1,14 @@
 //! Removes the names of dropped tables and columns from the stored lists before a file is planned,
 //! so that the plan neither asks for consent nor reads a table again.
 //!
-//! The lists are a part's `tables`, `exclude_tables` and `exclude_columns`. A name counts as dropped only if the
-//! database lacks it, and the source's descriptions show the drop.
+//! The lists are the `tables`, `exclude_tables` and `exclude_columns` of a part, which here is the
+//! source or a copy. A name counts as dropped only if the database lacks it, and the source's
+//! descriptions show the drop. `take` shortens the lists in memory only, which is enough for a
+//! plan. `apply` stores them.
 //!
-//! A description is one version of a table's columns, as the source has recorded it. A barrier waits until the
-//! source has read everything that was committed before it, so the descriptions then show every drop.
+//! A description is one version of a table's columns, as the source has recorded it. A barrier
+//! waits until the source has read everything that was committed before it, so the descriptions
+//! then show every drop.
 
 use std::time::Duration;
 
@@ -48,7 +51,8 @@ impl DroppedNames {
         dropped
     }
 
-    /// Returns `None` if nothing can be proved. The plan reports any failure.
+    /// Returns the removals that are proved harmless, or `None` if nothing can be proved. A failure
+    /// is ignored here, because the plan then reports it or asks for consent.
     async fn find(
         context: Context<'_>,
         spec: &PipelineSpec,
@@ -65,6 +69,7 @@ impl DroppedNames {
             return None;
         }
 
+        // First ask the database, and keep only the entries that match nothing there.
         let existing = Box::pin(captured_columns(context, spec, pipeline)).await?;
         for removal in &mut removals {
             removal.retain_absent(&existing);
@@ -129,6 +134,7 @@ impl DroppedNames {
         // A copy's target derives its settings from the stored ones, so the checks run again afterwards.
         store_lists(context, &self.patches).await?;
         match Box::pin(apply_spec(context, request, spec, observed)).await {
+            // `Planned` means that the file was not applied.
             Ok(plan) if plan.state == PlanState::Planned => Ok(plan),
             Ok(plan) => Ok(self.add_to(plan, PlanState::Applied)),
             Err(error) if error.details.is_unchanged => {
@@ -138,7 +144,8 @@ impl DroppedNames {
         }
     }
 
-    /// Puts the steps before those of `plan`. If there are any, the result has `state`.
+    /// Puts the removals' steps before those of `plan`. If there are any, the result has `state`,
+    /// because `plan` alone may report that nothing changes.
     pub(crate) fn add_to(self, mut plan: PipelinePlan, state: PlanState) -> PipelinePlan {
         if !self.steps.is_empty() {
             plan.state = state;
@@ -171,6 +178,7 @@ async fn store_held(context: Context<'_>, pipeline: &Pipeline, plan: &PipelinePl
     record.store(context.platform, &pipeline.name).await
 }
 
+/// Returns true if the file changes the source's user or password.
 pub(super) fn has_new_login(changes: &Changes<'_>) -> bool {
     let keys = [USER, PASSWORD].map(|key| changes.form.map_or(key, |form| form.key(key)));
     changes.source.keys().iter().any(|key| keys.contains(&key.as_str()))

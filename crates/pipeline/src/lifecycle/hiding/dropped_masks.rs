@@ -43,6 +43,7 @@ pub(crate) async fn keep_dropped_masks(
     let mut removed: Vec<RemovedMask> = Vec::new();
     for (at, destination) in spec.destinations.iter().enumerate() {
         let member = pipeline.member(&spec.part_name(destination), destination.stream.is_some());
+        // Skip a new destination, and a sink that is neither a copy nor a webhook.
         let Some(member) = member.filter(|it| it.kind != Kind::Sink) else { continue };
 
         let stored = stored_shape(&member.stored.config);

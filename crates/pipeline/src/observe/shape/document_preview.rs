@@ -1,4 +1,9 @@
-//! Builds one document from a few rows of the source, after a destination's rules.
+//! Builds one sample document for the preview of a destination with `documents`.
+//!
+//! A document is a row whose members are fields with the rows of other tables. Each member takes
+//! one query of the source for each outer row. A sampled cell has the source's value (`read`),
+//! which is only for joins, and the value after the destination's masks (`shown`). The `view` has
+//! the destination's lists and rules.
 
 use highwater_api::build;
 use highwater_api::lifecycle::TablePreview;

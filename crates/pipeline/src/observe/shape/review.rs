@@ -1,10 +1,13 @@
-//! Stores which tables and columns of a destination are reviewed, and releases those that wait (rule R16).
+//! Stores which tables and columns of a destination are reviewed, and releases those that wait
+//! (rule R16).
 //!
-//! A table or column that appears after a destination's rules were written may need a rule too. With `new: hold`,
-//! or if a table resembles one with rules, it waits: the destination does not get it. A person who applies the
-//! whole file reviews it, which releases it. The reviewed names are stored with the destination's rules.
+//! A table or column that appears after a destination's rules (its shape) were written may need a
+//! rule too. With `new: hold`, or if a table resembles one with rules, it waits: the destination
+//! does not get it. A person who applies the whole file reviews it, which releases it. The reviewed
+//! names are stored with the destination's rules.
 //!
-//! A takeover is the setup of a pipeline by `--recover`.
+//! A takeover is the setup of a pipeline by `--recover`. `Kind::Sink` is a sink that is neither a
+//! copy nor a webhook, and is never reviewed.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +30,8 @@ use crate::plan::shape::settings::{set_reviewed, stored_shape};
 
 type Result<T> = std::result::Result<T, CommandError>;
 
-/// Returns a part's rules for a review, which needs no key. Another check reports invalid ones.
+/// Returns a part's rules for a review. That computes no hash, so any mask key is enough. Another
+/// check reports invalid rules.
 fn shape_of(config: &Settings) -> DestinationShape {
     DestinationShape::new(stored_shape(config), Some(ANY_KEY)).unwrap_or_default()
 }
@@ -98,7 +102,8 @@ impl Checks<'_> {
         released
     }
 
-    /// Stores the reviewed names of the destinations whose rules change, or in which something is released.
+    /// Puts the reviewed names into the planned settings of each destination whose rules change, or
+    /// in which something is released. Also fills in its `released`.
     pub(super) fn review(&self, changes: &mut Changes<'_>, tables: &KnownTables) -> Result<()> {
         let is_recovery = is_takeover(changes);
         let releases_all = self.releases_waiting(changes);
@@ -124,6 +129,7 @@ impl Checks<'_> {
             }
 
             *released = review.released;
+            // Nothing can wait under these rules, so no names are stored.
             if !view.shape.needs_review() {
                 set_reviewed(change, None);
                 continue;
@@ -136,6 +142,7 @@ impl Checks<'_> {
                      reviewed them."
                 ));
             }
+            // ServiceNow's journal table has the comments of all other tables.
             if is_changed
                 && view.shape.spec().holds_new()
                 && review.reviewed.contains_key(JournalField::TABLE)

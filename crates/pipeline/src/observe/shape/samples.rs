@@ -23,11 +23,13 @@ use crate::observe::checks::Checks;
 use crate::plan::shape::constraints::ConstraintKind;
 
 type Result<T> = std::result::Result<T, CommandError>;
+/// The text of each value, or `None` for NULL.
 type SampledRow = Vec<Option<String>>;
 
 /// The table and the name of each check constraint that no masked row has failed.
 pub(super) type PassedChecks = BTreeSet<(String, String)>;
 
+/// The most rows that are masked. They come from the first `SAMPLED_ROWS` rows of a table.
 const TRIED_ROWS: usize = 100;
 /// The size at which a statement gets no further rows. MySQL accepts 4 MiB by default, or more.
 const MAX_STATEMENT_BYTES: usize = 1 << 20;
@@ -53,7 +55,9 @@ struct CheckConstraint {
 }
 
 impl Checks<'_> {
-    /// Fails if a masked row breaks a check constraint, and warns of masks that may not be what was meant.
+    /// Fails if a masked row breaks a check constraint, and warns of masks that may be mistakes.
+    /// `source` has the source connector's settings. A constraint that could not be tried is
+    /// missing from the result, and the caller rejects a mask under it.
     pub(super) async fn try_masks(
         &self,
         spec: &DestinationSpec,
@@ -74,6 +78,7 @@ impl Checks<'_> {
         }
 
         let mut passed = PassedChecks::new();
+        // Connect only if there are paths to look for, or constraints that the copy gets.
         let mut masks = view.shape.spec().0.values().flat_map(|table| table.mask.values());
         if !masks.any(|it| matches!(it, MaskSpec::Fields(_)) || level == SchemaLevel::Full) {
             return Ok(passed);
@@ -283,6 +288,7 @@ impl TableSampler<'_> {
         inputs: &[&SentColumn<'_>],
     ) -> Result<bool> {
         let engine = self.database.engine;
+        // A domain's expression reads a column named `value`, so it cannot select the table's rows.
         let (alias, condition) = match check.domain_column {
             Some(_) => (" AS value", "TRUE"),
             None => ("", check.expression.as_str()),

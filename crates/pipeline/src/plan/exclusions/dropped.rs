@@ -33,16 +33,20 @@ const MAX_DROPPED: usize = 2_000;
 
 /// The entries that a file removes from the lists of the source or of a copy.
 pub(crate) struct Removal {
+    /// The connector's name.
     pub(crate) part: String,
     /// The destination's name in the pipeline, or `None` for the source.
     destination: Option<String>,
+    /// The connector's settings before the change.
     stored: Settings,
+    /// The removed patterns of each list. `columns` are those of `exclude_columns`.
     pub(crate) entries: Lists,
 }
 
 /// The removals that are proved harmless.
 #[derive(Default)]
 pub(crate) struct DroppedNames {
+    /// The shorter lists to store.
     pub(crate) patches: ListPatches,
     pub(crate) steps: Vec<PlanStep>,
 }
@@ -78,14 +82,17 @@ impl Removal {
         all
     }
 
+    /// Returns the entries that `change` removes, as the source's. Returns `None` for a new part.
     fn of(part: &str, change: &Change) -> Option<Self> {
         let stored = change.before.clone()?;
+        // `missing_from(a, b)` returns the patterns of `b` that `a` lacks.
         let [mut tables, exclude_tables, mut columns] = list_keys(None)
             .map(|key| missing_from(&entries_of(&change.after, key), &entries_of(&stored, key)));
         // Without a list of tables, the part selects all of them.
         if entries_of(&change.after, TABLES).is_empty() {
             tables.clear();
         }
+        // A `ColumnList` comes from `columns:`, and also hides later columns, so no drop ends it.
         columns.retain(|entry| ColumnList::parse(entry).is_none());
 
         let entries = Lists { tables, exclude_tables, columns };
@@ -118,8 +125,8 @@ impl Removal {
         });
     }
 
-    /// Returns the part's settings without `entry`, if that changes only what it does with dropped
-    /// tables and columns. `config` has the earlier removals.
+    /// Returns the part's settings without `entry` in the list `key`, if that changes only what it
+    /// does with dropped tables and columns. `config` has the earlier removals.
     fn settings_without(
         &self,
         config: &Settings,
@@ -129,26 +136,26 @@ impl Removal {
     ) -> Option<Settings> {
         let mut rest = entries_of(config, key);
         rest.retain(|other| other != entry);
-        let mut next = config.clone();
-        next.insert(key.to_owned(), rest.join(","));
+        let mut shortened = config.clone();
+        shortened.insert(key.to_owned(), rest.join(","));
         let drops = DescribedDrops::new(versions);
 
         if key == TABLES {
             // The tables that the shorter list withholds are those that `entry` has selected.
-            let lost = &withheld_by(&next, versions)? - &withheld_by(config, versions)?;
-            return (!rest.is_empty() && are_dropped(&lost, &drops)).then_some(next);
+            let lost = &withheld_by(&shortened, versions)? - &withheld_by(config, versions)?;
+            return (!rest.is_empty() && are_dropped(&lost, &drops)).then_some(shortened);
         }
 
         if self.is_of_source() {
             // An excluded table has no description. It is absent, and the source has caught up since.
             let has_ended =
                 key == EXCLUDED_TABLES || drops.have_ended(&compiled(std::slice::from_ref(entry)));
-            return has_ended.then_some(next);
+            return has_ended.then_some(shortened);
         }
 
         // A copy may still read older records with the dropped values. Their ids therefore move to
         // `DROPPED_EXCLUSIONS`, which hides them, but not a later column or table with the same name.
-        let revealed = &withheld_by(config, versions)? - &withheld_by(&next, versions)?;
+        let revealed = &withheld_by(config, versions)? - &withheld_by(&shortened, versions)?;
         if !are_dropped(&revealed, &drops) {
             return None;
         }
@@ -156,8 +163,8 @@ impl Removal {
             Config::default().with(DROPPED_EXCLUSIONS, setting(config, DROPPED_EXCLUSIONS));
         let mut dropped = DroppedExclusions::read(&stored).ok()?;
         dropped.extend(revealed);
-        next.insert(DROPPED_EXCLUSIONS.to_owned(), dropped.to_setting());
-        (dropped.len() <= MAX_DROPPED).then_some(next)
+        shortened.insert(DROPPED_EXCLUSIONS.to_owned(), dropped.to_setting());
+        (dropped.len() <= MAX_DROPPED).then_some(shortened)
     }
 }
 
@@ -170,8 +177,8 @@ impl DroppedNames {
         let mut removed = Vec::new();
         for (key, entries) in list_keys(None).into_iter().zip([tables, exclude_tables, columns]) {
             for entry in entries {
-                if let Some(next) = removal.settings_without(&config, key, entry, versions) {
-                    config = next;
+                if let Some(shortened) = removal.settings_without(&config, key, entry, versions) {
+                    config = shortened;
                     removed.push(entry.clone());
                 }
             }
@@ -195,6 +202,8 @@ impl DroppedNames {
     }
 }
 
+/// Returns the described tables and columns that the lists in `config` hide, or `None` if a list is
+/// invalid.
 pub(super) fn withheld_by(
     config: &Settings,
     versions: &[TableDescription],

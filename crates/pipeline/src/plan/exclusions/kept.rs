@@ -7,6 +7,10 @@
 //!
 //! An entry is an exclusion as a file writes it, such as `orders.card`. A part stores it as one or more patterns,
 //! which are regular expressions. To keep an exclusion, its patterns are turned back into an entry of the file.
+//!
+//! The caller gets the candidates from `RemovedExclusion::all`. Each one that hides only dropped
+//! names (`has_ended`) is put back into the parsed file by `restore`. A `Spelling` converts entries
+//! to the patterns of one kind of source.
 
 use highwater_cdc::internal::{DescribedDrops, WithheldPart};
 use highwater_connector::TableDescription;
@@ -83,7 +87,8 @@ impl StoredList<'_> {
         all
     }
 
-    /// Returns `None` unless `name` stands for `removed` patterns alone, and has no wildcard in its last part.
+    /// Turns `name` back into an entry. Returns `None` if the entry would produce a pattern that is
+    /// not among the `removed`, or has a wildcard in its last part.
     fn exclusion(
         &self,
         name: &str,
@@ -156,7 +161,8 @@ impl RemovedExclusion {
 
         for destination in &changes.destinations {
             let kind = destination.wanted.kind;
-            // A copy whose source never reads old values again hides them by id, and needs no name.
+            // `Kind::Sink` is a sink that is neither a copy nor a webhook. A copy whose source
+            // never reads old values again hides them by id, and needs no name.
             if kind == Kind::Sink || (kind == Kind::Copy && !can_reread) {
                 continue;
             }
@@ -195,7 +201,8 @@ impl RemovedExclusion {
         withheld_by(&config, versions).is_some_and(|parts| are_dropped(&parts, &drops))
     }
 
-    /// Returns true if the entry names an existing table. Otherwise, the source's warning would never end.
+    /// Returns true if the entry names an existing table. Otherwise, keeping it would cause a
+    /// warning of the source that never ends.
     fn names_existing_table(
         &self,
         versions: &[TableDescription],

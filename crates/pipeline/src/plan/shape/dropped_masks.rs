@@ -1,6 +1,10 @@
 //! Decides which masks of dropped columns stay in force although a file no longer has them. No I/O.
 //!
-//! A destination can lag behind the drop or return to older records, which still have those columns.
+//! A destination can lag behind the drop or return to older records, which still have those
+//! columns.
+//!
+//! `versions` are all versions of each table that the source has recorded. They identify tables and
+//! columns by id, so they tell a drop from a rename.
 
 use std::collections::BTreeSet;
 
@@ -43,6 +47,7 @@ pub(crate) fn is_dropped(versions: &[TableDescription], table: &str, column: &st
     let (named, others): (Vec<_>, Vec<_>) =
         versions.iter().partition(|version| may_be_same_table(&version.table, table));
 
+    // Collect every column that has had the name. `drops.contains` ignores the revision.
     let mut named_columns = BTreeSet::new();
     for version in named {
         let Some(table_id) = &version.identity.id else { return false };
