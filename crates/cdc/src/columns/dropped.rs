@@ -1,7 +1,9 @@
 //! Keeps the older values of a dropped column or table hidden after its exclusion is removed.
 //!
-//! A source finds such columns in its own descriptions. A sink derives its decisions from its
-//! settings alone, so [`DROPPED_EXCLUSIONS`] lists them.
+//! Changes from before the drop still have those values, and can be read again. A source finds such
+//! columns in its own descriptions (`keep_excluded`). A sink derives its decisions from its
+//! settings alone, so [`DROPPED_EXCLUSIONS`] lists them. [`DescribedDrops`] tells whether an
+//! exclusion covers only dropped columns.
 //!
 //! Each *version* of a table is one description of it. Its *revision* orders the versions, also
 //! across renames. A *hidden* column is one that a version lists as excluded or masked. Ids survive
@@ -94,6 +96,8 @@ impl DroppedExclusions {
             .collect()
     }
 
+    /// Returns the parts that apply to this version: those with its id, and its revision or a later
+    /// one.
     fn parts_of<'a>(
         &'a self,
         table: &'a TableDescription,
@@ -155,8 +159,9 @@ impl<'a> DescribedDrops<'a> {
         newest.is_some_and(|newest| proves_drop(newest, column))
     }
 
-    /// Returns true if the source's exclusion `entry` has hidden columns, all of them were dropped,
-    /// and no other column is withheld in their place.
+    /// Returns true if the columns of `entry`, an item of the source's exclusion list, no longer
+    /// exist. That requires that the item has matched at least one column, that all of them were
+    /// dropped, and that no existing column is hidden because of the item.
     pub fn have_ended(&self, entry: &Patterns) -> bool {
         let mut has_hidden_a_column = false;
         for TableDescription { table, identity, .. } in self.versions {
@@ -181,6 +186,7 @@ fn hides_because_of(table: &TableDescription, entry: &Patterns) -> bool {
     causes.any(|cause| is_matched(&table.table, cause, entry))
 }
 
+/// Returns true if `entry` matches a present or former name of a hidden column of `table`.
 fn is_matched(table: &str, column: &HiddenColumn, entry: &Patterns) -> bool {
     // Oracle describes an excluded column without the names that have matched.
     if column.matched.is_empty() {
@@ -189,7 +195,8 @@ fn is_matched(table: &str, column: &HiddenColumn, entry: &Patterns) -> bool {
     column.matched.iter().any(|name| entry.matches(&name.to_string()))
 }
 
-/// Returns true if a table's `newest` version shows that the table or this column of it was dropped.
+/// Returns true if a table's `newest` version shows that the table or this column of it was
+/// dropped.
 fn proves_drop(newest: &TableDescription, column: Option<&String>) -> bool {
     newest.identity.is_dropped
         || column.is_some_and(|id| newest.identity.dropped_columns.contains(id))
@@ -225,6 +232,7 @@ pub(super) fn keep_excluded(
         let entry = excluded_entry(&current.identity.hidden, id)
             .or_else(|| excluded_entry(&last?.identity.hidden, id));
         if let Some(entry) = entry {
+            // The exclusion replaces a mask, and the list stays in the order of the columns.
             hidden.retain(|other| other.id != column.id);
             let name = column.name.clone();
             hidden.push(HiddenColumn { name, position: Some(position), ..entry.clone() });
@@ -237,6 +245,7 @@ fn excluded_entry<'a>(hidden: &'a [HiddenColumn], id: &String) -> Option<&'a Hid
     hidden.iter().find(|column| column.is_excluded && column.id.as_ref() == Some(id))
 }
 
+/// Returns true if a version has the column with this id, whether it is delivered or hidden.
 fn has_column(table: &TableDescription, id: &String) -> bool {
     let hidden = table.identity.hidden.iter().map(|column| &column.id);
     table.columns.iter().map(|column| &column.id).chain(hidden).any(|it| it.as_ref() == Some(id))

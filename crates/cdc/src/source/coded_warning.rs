@@ -1,8 +1,11 @@
 //! The codes and subjects of a task's warnings.
 //!
+//! A *fact* is a named text in a task's status. A warning's *subjects* are the tables or settings
+//! that it is about. An operator acknowledges a warning by its code and subjects.
+//!
 //! The fact `warnings` has only texts. A second fact repeats each line that has a code, as
-//! tab-separated fields: the code, the subjects and the line. It is not JSON, because escaping would
-//! hide a secret from the worker's redaction.
+//! tab-separated fields: the code, the subjects and the line. It is not JSON, because escaping
+//! would hide a secret from the worker's redaction.
 
 use std::fmt::Display;
 
@@ -134,6 +137,7 @@ impl CodedWarning {
     }
 }
 
+/// Returns true if a name can be one tab-separated field of a line.
 fn is_field(name: &str) -> bool {
     !name.is_empty() && !name.contains(char::is_control)
 }

@@ -3,6 +3,9 @@
 //! The worker starts such a sink at a snapshot, whose rows are the table's *first rows*. Every
 //! later snapshot follows a migration, a request or a recovery, and must send no row again. A
 //! restart repeats records, so the end of the first snapshot is stored as an offset.
+//!
+//! The *trail* is the topic from which the sink reads. A *gap* is a record that stands in for a row
+//! that the source could not deliver. A *repair* sends rows again for one sink's copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,13 +25,15 @@ enum Progress {
     Changing,
     /// The first snapshot has begun, and has not ended.
     Reading,
-    /// No row after this record is sent. Its time matters because a recreated trail repeats offsets.
+    /// The first snapshot ended, or was ruled out, at the record with this offset and timestamp. No
+    /// later snapshot row is sent. The timestamp matters because a recreated trail repeats offsets.
     Done { offset: i64, timestamp: i64 },
 }
 
 /// One table. Its JSON is a stored format.
 #[derive(Serialize, Deserialize)]
 struct StoredTable {
+    /// The table's qualified name. The member's name sets the entry apart from the sink's others.
     first_rows_of: String,
     progress: Progress,
 }
@@ -37,6 +42,7 @@ struct StoredTable {
 #[derive(Default, Debug)]
 pub struct FirstRows {
     tables: BTreeMap<String, Progress>,
+    /// Whether `tables` has changed since the last call of [`Self::take_unstored`].
     is_unstored: bool,
 }
 
@@ -57,14 +63,14 @@ impl FirstRows {
         })
     }
 
-    /// Returns true if the entries have changed since the last call. They must then be stored before
-    /// the record that changed them is committed.
+    /// Returns true if the entries have changed since the last call. They must then be stored
+    /// before the record that changed them is committed.
     pub fn take_unstored(&mut self) -> bool {
         std::mem::take(&mut self.is_unstored)
     }
 
-    /// Returns true for a row of a table's first snapshot, or for the gap that replaces one. It must see
-    /// every record of the trail, in order.
+    /// Returns true for a row of a table's first snapshot, or for the gap that replaces one. It
+    /// must see every record of the trail, in order.
     pub fn admits(&mut self, record: &LogRecord, change: &ChangeEvent<'_>) -> bool {
         let Some(table) = change.qualified_table() else { return false };
         if is_repair(record) {
@@ -75,8 +81,8 @@ impl FirstRows {
         match (change.operation, self.tables.get(table).copied()) {
             (Operation::SnapshotRow | Operation::Gap, Some(Progress::Reading)) => return true,
             (Operation::SnapshotRow, None) => {
-                // The sink has missed the begin mark, as after a moved offset. A change between the rows
-                // must not make the remaining ones look like a later snapshot.
+                // The sink has missed the begin mark, as after a moved offset. A change between the
+                // rows must not make the remaining ones look like a later snapshot.
                 self.set(table, Progress::Reading);
                 return true;
             }
@@ -89,7 +95,8 @@ impl FirstRows {
             }
             (Operation::SnapshotBegin, None) => self.set(table, Progress::Reading),
             (Operation::SnapshotBegin, Some(Progress::Changing)) => {
-                // Changes can precede a first snapshot. Any other one repeats rows that were sent as inserts.
+                // Changes can precede a first snapshot, so the mark's reason decides. A snapshot
+                // for any other reason would repeat rows that were already sent as inserts.
                 let reason = ReadReason::of_mark(&record.headers);
                 let is_first = matches!(reason, ReadReason::First | ReadReason::Baseline);
                 self.set(table, if is_first { Progress::Reading } else { done });

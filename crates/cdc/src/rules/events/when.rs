@@ -1,11 +1,12 @@
-//! The setting `when`: the operations and changed columns of a table that are sent, in a trigger's words.
+//! The setting `when`, which selects the operations and changed columns that a destination or a
+//! stream receives of each table. Its syntax is that of SQL's `CREATE TRIGGER`.
 //!
-//! It compares names and values as [`Rules`](crate::rules::Rules) do. Like them, it delivers a record
-//! that lacks the data for a decision.
+//! It compares names and values as [`Rules`](crate::rules::Rules) do. Like them, it delivers a
+//! record that lacks the data for a decision.
 //!
 //! A *trigger* is the setting's text for one table, such as `insert, update of status`. A table's
 //! [`Aliases`] have the other names of the table and of its columns, so that a trigger survives a
-//! rename.
+//! rename. `fits` matches a name in any case, and its `*` matches any text.
 
 use std::collections::BTreeMap;
 
@@ -48,14 +49,14 @@ pub struct When(Vec<Trigger>);
 /// The selected changes of one table.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Trigger {
-    /// The table, as it was written.
+    /// The table, as it was written. It appears in messages and in the stored setting.
     table: String,
     /// The operations, as they were written.
     text: String,
-    /// The table's name, quoted as in records.
+    /// `table` with the quotes that records use. It is compared with their names.
     name: String,
     /// The pattern for longer names that end with `name`, such as `*.orders`.
-    qualified: String,
+    qualified_pattern: String,
     operations: Vec<Operation>,
     /// The columns of `update of`. Without any, every update is selected.
     columns: Vec<String>,
@@ -141,8 +142,8 @@ impl When {
         self.0.iter().any(|trigger| !trigger.columns.is_empty())
     }
 
-    /// Returns true if a trigger tells an insert from an update, or one update from another. A source
-    /// that polls sees only a row's present version, and can do neither.
+    /// Returns true if a trigger tells an insert from an update, or one update from another. A
+    /// source that polls sees only a row's present version, and can do neither.
     pub fn needs_every_write(&self) -> bool {
         self.needs_old_values()
             || self.0.iter().any(|Trigger { operations, .. }| {
@@ -155,8 +156,8 @@ impl When {
         self.0.iter().map(|trigger| (trigger.table.as_str(), trigger.columns.as_slice()))
     }
 
-    /// Returns false for a change that its table's trigger leaves out. `change` is the source's record,
-    /// before any shape. Schema changes, gaps and the rows of a snapshot always pass.
+    /// Returns false for a change that its table's trigger leaves out. `change` is the source's
+    /// record, before any shape. Schema changes, gaps and the rows of a snapshot always pass.
     pub fn show(&self, change: &ChangeEvent<'_>, aliases: Option<&Aliases>) -> bool {
         let Some(table) = change.qualified_table() else { return true };
         if OPERATIONS.iter().all(|(_, operation)| *operation != change.operation) {
@@ -178,8 +179,8 @@ impl When {
             .then(|| no_old_values_warning(table, column))
     }
 
-    /// Checks the triggers against the described tables. `lacks_old_rows` tells whether the source logs
-    /// only the key of a qualified table's old rows.
+    /// Checks the triggers against the described tables. `lacks_old_rows` tells whether the source
+    /// logs only the key of a qualified table's old rows.
     pub fn findings(
         &self,
         tables: &[DescribedTable],
@@ -238,6 +239,7 @@ fn no_old_values_warning(table: &str, column: &str) -> String {
 impl Trigger {
     fn parse(table: &str, text: &str) -> Result<Self, String> {
         let parts = name_parts(&table.trim().replace('`', "\""));
+        // `fits` would take `*` for a wildcard, and the worker `${` for a reference to a secret.
         if table.contains('*') || table.contains("${") || text.contains("${") {
             return Err("it cannot have a wildcard or a reference".to_owned());
         }
@@ -252,13 +254,14 @@ impl Trigger {
         let mut trigger = Self {
             table: table.to_owned(),
             text: text.trim().to_owned(),
-            qualified: format!("*.{name}"),
+            qualified_pattern: format!("*.{name}"),
             name,
             operations: Vec::new(),
             columns: Vec::new(),
         };
 
-        // After `update of`, an item that is no operation is another column.
+        // An item is an operation, or `update of COLUMN`. After the latter, an item that is no
+        // operation is another column.
         let mut is_in_columns = false;
         for item in items(text)? {
             match (item.first().and_then(|word| operation_named(word)), item.as_slice()) {
@@ -289,7 +292,7 @@ impl Trigger {
 
     /// Returns true if the trigger names this qualified table, in any case.
     fn has_name(&self, table: &str) -> bool {
-        fits(&self.name, table) || fits(&self.qualified, table)
+        fits(&self.name, table) || fits(&self.qualified_pattern, table)
     }
 
     /// Returns true if both triggers can name one table, as `orders` and `public.orders` do.
@@ -298,11 +301,13 @@ impl Trigger {
     }
 
     /// Returns true if the trigger names the table, a former name of it, or a partitioned parent.
+    /// `Aliases::parents` has both kinds of other name.
     fn applies_to(&self, table: &str, aliases: Option<&Aliases>) -> bool {
         self.has_name(table)
             || aliases.is_some_and(|aliases| aliases.parents.iter().any(|it| self.has_name(it)))
     }
 
+    /// Returns true if the change is sent. An update that cannot be decided is sent.
     fn fires(&self, change: &ChangeEvent<'_>, aliases: Option<&Aliases>) -> bool {
         self.operations.contains(&change.operation)
             && (change.operation != Operation::Update
@@ -326,13 +331,14 @@ impl Trigger {
         RowValues::of(change, aliases).changes_any(&names.collect::<Vec<_>>())
     }
 
-    /// Returns a column of `update of` whose old value may be missing. That of a key is always
-    /// logged.
+    /// Returns a column of `update of` whose old value may be missing. The old value of a key
+    /// column is always logged.
     fn first_non_key_column<'a>(&self, aliases: &'a Aliases) -> Option<&'a str> {
         let mut names = self.columns.iter().filter_map(|name| present_name(aliases, name));
         names.find(|name| aliases.column(name).is_some_and(|column| !column.key))
     }
 
+    /// Reports the first column of `update of` that the table lacks, or that the source excludes.
     fn unknown_column(&self, table: &str, aliases: &Aliases) -> Option<WhenFinding> {
         let description = aliases.description.as_deref()?;
         let hidden = &description.identity.hidden;
@@ -380,7 +386,8 @@ fn unquoted(word: &str) -> String {
     }
 }
 
-/// Splits a text into items at each comma and `or`, and each item into words. A word keeps its quotes.
+/// Splits a text into items at each comma and `or`, and each item into words. A word keeps its
+/// quotes.
 fn items(text: &str) -> Result<Vec<Vec<String>>, String> {
     let mut items = Vec::new();
     let mut item = Vec::new();

@@ -4,8 +4,12 @@
 //! `orders_new` is of `orders`. The rules of an original must also cover the table, or its hidden
 //! values would leak there.
 //!
+//! A [`Lineage`] has the history of all tables' names. It calls `relate` when it adds a
+//! description, and rules later ask it for `originals`.
+//!
 //! A [`LineageVersion`] is one description of a table. Its `tables` are the table's present and
-//! former names, and its `inherit` takes over the former column names of another version.
+//! former names, and its `inherit` takes over the former column names of another version. That
+//! version is a `Relative` if it has the same rows, and a `Namesake` if only the name suggests so.
 
 use std::sync::Arc;
 
@@ -21,7 +25,8 @@ use crate::generated::Inputs;
 pub struct Originals {
     /// The tables from which it inherits, and those that it resembles in both name and columns.
     pub resembled: Names,
-    /// All tables that it is named after. Such a name counts only if the table has a rule's columns.
+    /// All tables that it is named after, whatever their columns. The rule of such a table applies
+    /// only if this one has a column that the rule names.
     pub named: Names,
 }
 
@@ -38,17 +43,20 @@ impl Originals {
 }
 
 impl Lineage {
-    /// Returns the originals of a table version. They are part of its [`Aliases::tables`](super::Aliases).
+    /// Returns the originals of a table version. They are part of its
+    /// [`Aliases::tables`](super::Aliases).
     #[doc(hidden)]
     pub fn originals(&self, key: &TableKey) -> Originals {
         self.versions.get(key).map(|version| self.originals_of(version)).unwrap_or_default()
     }
 
-    /// Returns all names of a version's originals, except those that the table itself has at any time.
+    /// Returns all names of a version's originals, except those that the table itself has at any
+    /// time.
     pub(super) fn originals_of(&self, version: &LineageVersion) -> Originals {
         let id = version.description.identity.id.as_ref();
         let newest = id.and_then(|id| self.newest_by_id.get(id)).map_or(version, Arc::as_ref);
 
+        // An original that only a later version shows also covers the rows of this one.
         let mut originals = version.originals.clone();
         originals.add(&newest.originals);
         // A rule may know an original by another of its names, so those count too.
@@ -61,10 +69,12 @@ impl Lineage {
         originals
     }
 
-    /// Notes the originals of a new version, and gives its columns the former names of theirs.
+    /// Records the originals of a new version. Its columns inherit the former names of the
+    /// originals' columns, so that a rule under such a name covers them too.
     pub(super) fn relate(&self, version: &mut LineageVersion) {
         let table = Arc::clone(&version.description);
 
+        // `insert` returns false for an original that an earlier version has already recorded.
         for parent in Inputs::of(&table).inherited() {
             if version.originals.resembled.insert(parent.clone())
                 && let Some(parent) = self.newest_version_named(parent)
@@ -73,6 +83,7 @@ impl Lineage {
             }
         }
 
+        // A partition of `orders_new` also holds rows of `orders`.
         let mut names = original_names(&table.table);
         for parent in &table.identity.parents {
             names.extend(original_names(&parent.table));
@@ -106,6 +117,7 @@ impl Lineage {
 }
 
 impl LineageVersion {
+    /// Returns true if this version has more than half of the column names of `other`.
     fn has_most_columns_of(&self, other: &Self) -> bool {
         let names = other.columns.iter().map(|column| &column.name);
         let shared = names.filter(|name| self.columns.iter().any(|own| own.name == **name));
@@ -113,7 +125,8 @@ impl LineageVersion {
     }
 }
 
-/// Returns the qualified names of the tables that the table `name` is named after.
+/// Returns the qualified names of the tables that the table `name` is named after, such as
+/// `s.orders` for `s.orders_new`. They need not exist.
 fn original_names(name: &str) -> Vec<String> {
     let mut parts = name_parts(name);
     let table = parts.pop().unwrap_or_default();

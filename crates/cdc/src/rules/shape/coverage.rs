@@ -6,6 +6,10 @@
 //! An entry also covers the tables that may hold the same rows, such as `orders_new` for `orders`.
 //! The table `orders` is then an *original* of `orders_new`. A *resembled* original is inherited
 //! from, or shares most columns. A *named* one may share only the name.
+//!
+//! A table's *ancestry* has all its other names, those of its columns, and its originals. The entry
+//! [`EVERY_TABLE`] has the *general condition*, which filters each table without a condition of its
+//! own.
 
 mod journal;
 pub(super) mod review;
@@ -20,7 +24,8 @@ use crate::rules::lineage::ancestry::TableAncestry;
 use crate::rules::reviewed::EVERY_TABLE;
 
 impl DestinationShape {
-    /// Returns the entries of the table's originals, and then its own, whose masks therefore prevail.
+    /// Returns the entries that apply to a table. Its own entries follow those of its originals,
+    /// because the last mask of a column prevails.
     pub(super) fn entries_of(
         &self,
         table: &TableDescription,
@@ -69,6 +74,8 @@ impl ShapeEntry {
         tested.find(|name| !table.columns.iter().any(|column| is_same_name(&column.name, name)))
     }
 
+    /// Returns true if the entry names an original of the table, and must also apply to the table.
+    /// A resembled original is enough. A named one also needs a column in common with the rules.
     fn covers_through_original(&self, table: &TableDescription, ancestry: &TableAncestry) -> bool {
         let spec = &self.spec;
         // An entry that only renames hides nothing.
@@ -82,8 +89,9 @@ impl ShapeEntry {
                 && self.concerns_column_of(table, ancestry)
     }
 
-    /// Returns true if the table has a column that the entry masks, tests or lists. One is enough, because
-    /// a rebuild may drop the others. A listed key proves nothing, since most tables have an `id`.
+    /// Returns true if the table has a column that the entry masks, tests or lists. One is enough,
+    /// because a rebuild may drop the others. A listed key proves nothing, since most tables have
+    /// an `id`.
     fn concerns_column_of(&self, table: &TableDescription, ancestry: &TableAncestry) -> bool {
         let tested = self.condition.iter().flat_map(|condition| condition.columns());
         let masked_or_tested: Vec<_> =
@@ -92,8 +100,10 @@ impl ShapeEntry {
         table.columns.iter().zip(&ancestry.columns).any(|(column, names)| {
             let mut listed = self.spec.columns.iter().flatten();
             let mut own_names = names.former.iter().chain([&column.name]);
-            own_names.any(|own| masked_or_tested.iter().any(|name| is_same_name(name, own)))
-                || !column.key && listed.any(|name| is_same_name(name, &column.name))
+            let is_masked_or_tested =
+                own_names.any(|own| masked_or_tested.iter().any(|name| is_same_name(name, own)));
+            let is_listed = listed.any(|name| is_same_name(name, &column.name));
+            is_masked_or_tested || is_listed && !column.key
         })
     }
 }

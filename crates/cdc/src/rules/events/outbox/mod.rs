@@ -1,12 +1,12 @@
-//! The setting `outbox`: turns the rows of an outbox table, or PostgreSQL's logical decoding messages,
-//! into the events that they describe. No I/O.
+//! The setting `outbox`: turns the rows of an outbox table, or PostgreSQL's logical decoding
+//! messages, into the events that they describe. No I/O.
 //!
-//! The default columns and the default topic are those of the transform `EventRouter`. `event` reads
-//! an event, `topic` names its topic, and `message` has the trail's record of a message.
+//! The default columns and the default topic are those of the transform `EventRouter`. `event`
+//! reads an event, `topic` names its topic, and `message` has the trail's record of a message.
 //!
 //! The setting is a JSON object, and its keys are called *members*. A table's `aliases` are its
 //! former names and those of its partitioned parents. A *gap* is a record that stands in for lost
-//! changes.
+//! changes. An outbox reads either a table or messages, never both.
 
 mod event;
 pub mod message;
@@ -81,6 +81,8 @@ struct EventField {
 }
 
 impl EventField {
+    /// Uses the name `default` unless the setting has `member`. A column that the setting names is
+    /// required, and so are the aggregate id and the payload.
     fn new(members: &OutboxMembers, member: &'static str, default: &str) -> Self {
         let given = members.get(member);
         Self {
@@ -90,8 +92,8 @@ impl EventField {
         }
     }
 
-    /// Finds the field among `names`. The exact spelling wins, and any other case serves too, because
-    /// Oracle stores names in upper case.
+    /// Finds the field among `names`. The exact spelling wins, and any other case serves too,
+    /// because Oracle stores names in upper case.
     fn find<'a>(&self, names: &[&'a str]) -> Option<&'a str> {
         let exact = names.iter().find(|name| **name == self.name);
         exact.or_else(|| names.iter().find(|name| name.eq_ignore_ascii_case(&self.name))).copied()
@@ -181,6 +183,7 @@ impl Outbox {
             Some(table) if self.has_table(table, aliases) => {
                 matches!(change.operation, Update | Delete | Truncate)
             }
+            // Another table's gap passes even without a list if messages may be lost with it.
             Some(_) => !lists_tables && !self.may_have_lost_messages(change),
             None => false,
         }
@@ -191,8 +194,11 @@ impl Outbox {
         change.qualified_table().is_some_and(|table| self.has_table(table, aliases))
     }
 
-    /// Returns the name under which a gap is reported, or `None` if the destination has missed nothing.
-    /// A destination that gets only messages has one name for the gaps of all tables, and so warns once.
+    /// Returns the name under which a gap is reported, or `None` if the destination has missed
+    /// nothing. `lists_tables` is as for [`Self::ignores`].
+    ///
+    /// The name is usually that of the gap's table. A destination that gets only messages uses the
+    /// word `outbox` for the gaps of all tables, and so warns once.
     pub fn gap_name<'c>(&self, gap: &'c ChangeEvent<'_>, lists_tables: bool) -> Option<&'c str> {
         let Some(table) = gap.qualified_table() else { return Some(SETTING) };
         if lists_tables || matches!(self.source, EventSource::Table(_)) {
@@ -201,7 +207,8 @@ impl Outbox {
         self.may_have_lost_messages(gap).then_some(SETTING)
     }
 
-    /// Returns true for a gap that can stem from a lost replication slot, whose messages have no gap of their own.
+    /// Returns true if the outbox reads messages, and this gap can stem from a lost replication
+    /// slot. The source then writes gaps only for tables, although messages were lost too.
     fn may_have_lost_messages(&self, change: &ChangeEvent<'_>) -> bool {
         matches!(self.source, EventSource::Messages(_))
             && change.envelope.code.as_deref() == Some(CHANGES_REPLACED)
@@ -225,11 +232,13 @@ impl Outbox {
         ))
     }
 
+    /// Returns all fields, in the order in which a missing one is reported.
     const fn fields(&self) -> [&EventField; 5] {
         [&self.payload, &self.aggregate_id, &self.aggregate_type, &self.event_type, &self.id]
     }
 
-    /// Returns an event's topic. The error continues a sentence about the event, and quotes no value.
+    /// Returns an event's topic. The error continues a sentence about the event, and quotes no
+    /// value.
     ///
     /// # Errors
     /// If the event lacks a part of the name, or the name is too long or one of Highwater's own.
@@ -238,7 +247,8 @@ impl Outbox {
     }
 }
 
-/// Parses the setting's JSON. Returns `None` if it has an unknown member or a value that is no string.
+/// Parses the setting's JSON. Returns `None` if it has an unknown member or a value that is no
+/// string.
 pub fn members_of(setting: &str) -> Option<OutboxMembers> {
     let members: OutboxMembers = serde_json::from_str(setting).ok()?;
     members.keys().all(|name| MEMBERS.contains(&name.as_str())).then_some(members)

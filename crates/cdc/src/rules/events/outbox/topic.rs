@@ -1,4 +1,8 @@
-//! The names of an outbox's topics, which contain the application's values.
+//! Names the Kafka topic of an outbox event, from a pattern such as `events.{aggregate_type}`.
+//!
+//! The application's values fill the placeholders, so they must not be able to select one of
+//! Highwater's own topics. The pattern is checked when the setting is read, and each name again for
+//! its event. `trail` is the topic to which the pipeline's source writes its changes.
 
 use highwater_connector::schema_topic;
 
@@ -16,7 +20,7 @@ const INTERNAL_PREFIXES: [&str; 2] = ["highwater.", "__"];
 /// A part of the default name of every Kafka destination's state topic.
 const STATE_TOPIC_PART: &str = "highwater-state.";
 
-/// The member `topic`.
+/// The validated text of `topic` in the setting `outbox`.
 #[derive(Clone, Debug)]
 pub(super) struct TopicPattern(String);
 
@@ -39,6 +43,7 @@ fn is_own_topic(topic: &str, trail: &str) -> bool {
 
 impl TopicPattern {
     pub(super) fn parse(text: &str) -> Result<Self, OutboxMistake> {
+        // The checks use the shortest name that the pattern can give. The trail is not known yet.
         let example = text.replace(AGGREGATE_TYPE_PLACEHOLDER, "x").replace(TYPE_PLACEHOLDER, "x");
         let cause = if !example.chars().all(is_topic_character) || example.len() > MAX_TOPIC_BYTES {
             "may have only letters, digits, . _ - and the placeholders {aggregate_type} and {type}, \
@@ -57,11 +62,13 @@ impl TopicPattern {
         Err(OutboxMistake::new(TOPIC, cause, "write topic: \"events.{aggregate_type}\""))
     }
 
-    /// Returns true if the name contains the value of this member.
+    /// Returns true if the pattern has the placeholder `{member}`.
     pub(super) fn uses(&self, member: &str) -> bool {
         self.0.contains(&format!("{{{member}}}"))
     }
 
+    /// Returns the event's topic. A character that Kafka forbids becomes `_`. The error continues a
+    /// sentence about the event.
     pub(super) fn fill(&self, event: &OutboxEvent, trail: &str) -> Result<String, String> {
         let mut topic = self.0.clone();
         for (member, placeholder, value) in [

@@ -3,6 +3,9 @@
 //! A *placeholder* is a text that a source sends instead of a value that it does not have. The
 //! header `hw.states` lists the columns that have one: as `unchanged` if the statement has left the
 //! value alone, and as `unavailable` if it may have changed.
+//!
+//! A *cell* has the JSON of one column's value in one row, or `None` if that value is not known.
+//! SQL's NULL is a known value, whose JSON is `null`.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -28,7 +31,8 @@ pub(super) struct SimpleColumn {
     /// The name as a JSON string.
     pub(super) quoted: String,
     pub(super) is_key: bool,
-    /// Whether a row that lacks the value lists the column. The source may hide it on purpose.
+    /// Whether an event names the column in `omitted` if its row lacks the value. False if the
+    /// source may leave the column out on purpose.
     pub(super) is_expected: bool,
     kind: SimpleType,
     mask: Option<Mask>,
@@ -68,6 +72,7 @@ pub struct SimpleTable {
     /// The members `schema` and `table`, which all events share.
     pub(super) names: String,
     pub(super) columns: Vec<SimpleColumn>,
+    /// False if the columns are unknown, so that only events without rows can be written.
     pub(super) is_described: bool,
 }
 
@@ -84,7 +89,8 @@ impl SimpleTable {
         }
     }
 
-    /// Prepares a table with the qualified name and the description that it has after the destination's shape.
+    /// Prepares a table with the qualified name and the description that it has after the
+    /// destination's shape.
     pub fn new(name: &str, description: &TableDescription) -> Self {
         let types = DescribedTypes::of(description);
         let identity = &description.identity;
@@ -178,7 +184,8 @@ impl SimpleTable {
         Some(rows)
     }
 
-    /// Splits a row. A member without a column is dropped, because it is hidden or no rule has seen it.
+    /// Splits a row. A member without a column is dropped, because it is hidden or no rule has seen
+    /// it.
     pub(super) fn cells<'a>(&self, row: &'a RawValue) -> Option<Cells<'a>> {
         let mut cells = vec![None; self.columns.len()];
         let mut next = 0;
@@ -193,8 +200,11 @@ impl SimpleTable {
         Some(cells)
     }
 
-    /// Clears the cells that `hw.states` lists. It has a column once for each row that lacks it, but does
-    /// not say which row, so the values decide for a single entry.
+    /// Clears the cells that have a placeholder.
+    ///
+    /// `hw.states` lists a column once for each row that lacks its value, but does not name the
+    /// row. If an update lists a column only once, its two values must show which one is the
+    /// placeholder.
     fn remove_placeholders(&self, states: &ColumnStates, rows: &mut ChangeRows<'_>) {
         for (at, column) in self.columns.iter().enumerate() {
             let listed = states.unchanged.iter().chain(&states.unavailable);
@@ -204,16 +214,19 @@ impl SimpleTable {
 
             match (rows_without_value, old, new) {
                 (0, ..) => {}
+                // Either value could be the placeholder, so neither is sent.
                 (1, Some(old), Some(new)) if may_have_custom_placeholder(*old, *new) => {
                     *old = None;
                     *new = None;
                 }
+                // An unchanged value is missing from the new row. `rows` then copies the old one.
                 (1, Some(old), Some(new)) if states.unchanged.contains(&column.name) => {
                     // An old row that has only its key can have NULL in place of a large value.
                     *old = old.filter(|json| *json != "null" && !is_placeholder(json));
                     *new = None;
                 }
-                // One row lacks the value. That is the old one only if the new one has a real value.
+                // One row lacks the value. That is the old one only if the new one has a real
+                // value.
                 (1, Some(old), Some(new)) => {
                     let has_new_value = new.is_some_and(|json| !is_placeholder(json));
                     if old.is_some() && has_new_value {
@@ -236,10 +249,12 @@ fn may_have_custom_placeholder(old: Option<&str>, new: Option<&str>) -> bool {
     let (Some(old), Some(new)) = (old, new) else { return false };
     // A schema fills a required column that the old row lacks with an empty text.
     let is_old_filler = old == r#""""# || is_placeholder(old);
+    // Only a string or an array can be a placeholder.
     new.starts_with(['"', '[']) && !is_placeholder(new) && !is_old_filler
 }
 
-/// Returns true for a default placeholder: as text, or as the Base64 or hexadecimal form of a binary value.
+/// Returns true for a default placeholder: as text, or as the Base64 or hexadecimal form of a
+/// binary value.
 fn is_placeholder(json: &str) -> bool {
     let text = json.trim_matches('"');
     PLACEHOLDERS.into_iter().any(|placeholder| {

@@ -3,6 +3,10 @@
 //! ServiceNow keeps the texts of fields such as `work_notes` in one table, `sys_journal_field`.
 //! Each *entry* there belongs to a field of a record in other tables, its *owners*. An entry must
 //! wait whenever that field or its table would wait.
+//!
+//! A table or column *waits*, and is not sent, until a plan has *reviewed* it by storing its name
+//! with the destination's rules. With `new: hold`, everything that is not reviewed waits. A field
+//! has several owners if one table extends another, as `incident` does `task`.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +17,7 @@ use crate::rules::Lineage;
 use crate::rules::shape::spec::DestinationShape;
 
 impl DestinationShape {
-    /// Returns true if `new` is hold, and the field is no reviewed column of one of its tables.
+    /// Returns true if `new` is hold, and no owner has the field among its reviewed columns.
     pub(crate) fn holds_field(&self, field: &JournalField) -> bool {
         self.spec().holds_new()
             && !self.reviewed_lists(field).iter().any(|columns| columns.contains(&field.name))
@@ -21,14 +25,15 @@ impl DestinationShape {
 
     /// Returns true if the entries of a journal field belong to a table that waits.
     pub fn waits_with_table(&self, lineage: &Lineage, field: &JournalField) -> bool {
-        // A reviewed parent class gets the entries of its children, whether those are captured or not.
+        // One reviewed owner releases the entries. A parent such as `task` has the records of its
+        // children, whether those tables are captured or not.
         self.needs_review()
             && self.reviewed_lists(field).is_empty()
             && owners(lineage, field).iter().any(|table| self.waiting(lineage, table).is_some())
     }
 
-    /// Returns true if a hold keeps back a journal field that no review can release, because no
-    /// captured table has it as a column.
+    /// Returns true if `new: hold` keeps back a journal field that no review can release, because
+    /// no captured table has it as a column. A field that a rule hides anyway does not count.
     pub fn holds_for_good(&self, lineage: &Lineage, field: &JournalField) -> bool {
         let mut columns = owners(lineage, field).into_iter().flat_map(|table| &table.columns);
         self.holds_field(field)

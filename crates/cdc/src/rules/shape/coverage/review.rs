@@ -1,7 +1,8 @@
 //! Decides which tables and columns wait until somebody has reviewed them (rule R16).
 //!
-//! A plan stores the reviewed names with the rules, so every task and command decides alike, and no restart
-//! changes the result. Rules from a release that stored no names count what that release described as reviewed.
+//! A plan stores the reviewed names with the rules (`review`). Every task and command derives its
+//! decision from them (`unreviewed`), so no restart changes the result. Earlier releases stored no
+//! names. For their rules, the tables and columns that they described count as reviewed.
 //!
 //! A table or column is *later* if its name is not among the reviewed ones. The destination's `new`
 //! decides about it:
@@ -13,7 +14,8 @@
 //!
 //! An *entry* has the rules for one table name. The entry [`EVERY_TABLE`] has the condition for all
 //! tables without their own. An *ancestry* has the other names of a table or column, so that a
-//! rename neither releases nor holds anything.
+//! rename neither releases nor holds anything. A column's name is *sensitive* if a rule masks or
+//! tests it in any table.
 
 use std::collections::BTreeSet;
 
@@ -37,6 +39,7 @@ pub(crate) enum Unreviewed {
 
 /// The reason why a table waits.
 pub(crate) enum TableWait {
+    /// The destination's `new` is hold.
     Held,
     /// It has this column, whose name a rule masks or tests in another table.
     Resembles(String),
@@ -59,7 +62,7 @@ impl SensitiveRules {
     }
 
     /// Returns true if one of these rules in `entry` names the column.
-    fn name_column(self, entry: &ShapeEntry, column: &str) -> bool {
+    fn includes_column(self, entry: &ShapeEntry, column: &str) -> bool {
         let mut tested = entry.condition.iter().flat_map(|condition| condition.columns());
         entry.spec.mask.keys().any(|name| is_same_name(name, column))
             || self == Self::MasksAndConditions && tested.any(|name| is_same_name(name, column))
@@ -108,8 +111,11 @@ impl DestinationShape {
         }
     }
 
-    /// Reviews the selected `tables`, given the rules before a change. Whatever has waited under those continues
-    /// to wait, unless the new rules cover it or `releases_all` is true.
+    /// Returns the names to store when these rules replace the `earlier` ones. `tables` are those
+    /// that the destination selects afterwards.
+    ///
+    /// A table or column that has waited continues to wait, unless the new rules cover it or
+    /// `releases_all` is true. A table that is newly selected becomes reviewed.
     pub fn review(
         &self,
         earlier: &Self,
@@ -129,9 +135,11 @@ impl DestinationShape {
             // leaves the whole table unreviewed, so that it still waits.
             let mut still_unreviewed = Vec::<usize>::new();
             match (before, self.unreviewed(lineage, table)) {
+                // No consent helps a table for which the condition cannot be evaluated.
                 (Unreviewed::Table(_), Unreviewed::Table(TableWait::Lacks(_))) => continue,
                 (Unreviewed::Table(_), Unreviewed::Table(_)) if !releases_all => continue,
                 (Unreviewed::Table(_), _) => review.released.push(table.table.clone()),
+                // Only the columns that the new rules cover are released.
                 (Unreviewed::Held(old), Unreviewed::Held(new)) if !releases_all => {
                     still_unreviewed.extend(old.iter().copied().filter(|at| new.contains(at)));
                     review.release_columns(table, old.iter().filter(|at| !new.contains(at)));
@@ -156,7 +164,8 @@ impl DestinationShape {
         review
     }
 
-    /// Returns true if a table or column can wait, or cause a warning, once the reviewed names are stored.
+    /// Returns true if a table or column can wait, or cause a warning, once the reviewed names are
+    /// stored.
     pub fn needs_review(&self) -> bool {
         match self.spec().new_names() {
             Some(new) => new == NewNames::Hold,
@@ -175,6 +184,8 @@ impl DestinationShape {
         columns.map(|(column, _)| column.name.clone()).collect()
     }
 
+    /// Decides whether a table version waits as a whole, and otherwise which of its columns are
+    /// later ones.
     pub(crate) fn unreviewed(&self, lineage: &Lineage, table: &TableDescription) -> Unreviewed {
         let all_reviewed = Unreviewed::Sent(Vec::new());
         // A description without columns has no rows.
@@ -219,7 +230,8 @@ impl DestinationShape {
         }
     }
 
-    /// Decides about a table that is not among the reviewed ones.
+    /// Returns the reason why a table that is not among the reviewed ones waits, or `None` if it is
+    /// sent.
     fn later_table_wait(
         &self,
         lineage: &Lineage,
@@ -230,11 +242,13 @@ impl DestinationShape {
         if let Some(column) = entries.iter().find_map(|entry| entry.lacking_column(table)) {
             return Some(TableWait::Lacks(column.to_owned()));
         }
+        // An entry that names the table or one of its originals counts as a review.
         if entries.iter().any(|entry| entry.table != EVERY_TABLE) {
             return None;
         }
 
-        // Only the condition for every table can be left. It decides about rows, but hides no value.
+        // Only the condition for every table can be left. It decides about rows, but hides no
+        // value.
         let is_filtered = !entries.is_empty();
         if self.spec().holds_new() && !is_filtered {
             return Some(TableWait::Held);
@@ -247,7 +261,8 @@ impl DestinationShape {
             .map(TableWait::Resembles)
     }
 
-    /// Returns the masked or tested name of an unreviewed column in a table that has replaced a reviewed one.
+    /// Returns the sensitive name of a later column, if the table has taken the name of another,
+    /// reviewed table. The name alone must not release such a column.
     fn sensitive_name_in_replacement(
         &self,
         lineage: &Lineage,
@@ -289,11 +304,11 @@ impl DestinationShape {
     fn is_sensitive(&self, lineage: &Lineage, name: &str, rules: SensitiveRules) -> bool {
         self.entries.iter().any(|entry| {
             let mut renames = lineage.column_renames();
-            rules.name_column(entry, name)
+            rules.includes_column(entry, name)
                 || renames.any(|rename| {
                     is_same_name(&rename.to, name)
                         && entry.matches_table(&rename.table)
-                        && rules.name_column(entry, &rename.from)
+                        && rules.includes_column(entry, &rename.from)
                 })
         })
     }
@@ -314,7 +329,8 @@ fn has_masks(entries: &[&ShapeEntry]) -> bool {
     entries.iter().any(|entry| !entry.spec.mask.is_empty())
 }
 
-/// Returns the indexes of the columns that are neither reviewed nor covered by a rule, under any of their names.
+/// Returns the indexes of the columns that are neither reviewed nor covered by a rule, under any of
+/// their names.
 fn later_columns(
     table: &TableDescription,
     ancestry: &TableAncestry,

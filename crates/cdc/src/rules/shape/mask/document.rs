@@ -3,6 +3,11 @@
 //! A *path* is a list of member names, joined by dots, and is matched in any case. It enters every
 //! item of an array. Where it expects an object and finds a scalar, the scalar becomes null, and so
 //! does a text that is not JSON.
+//!
+//! Documents are often flattened, so the path `a.b` matches both `{"a": {"b": 1}}` and
+//! `{"a.b": 1}`. A name with dots therefore has several *readings*, each of which uses up another
+//! part of the path. The search follows all of them, and masks a member if any one reaches the
+//! path's end.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,6 +20,7 @@ use super::spec::{MaskError, MaskSpec};
 /// The part of a path that matches every member of an object.
 const ANY_MEMBER: &str = "*";
 
+/// Validates the paths and the masks of `fields`.
 pub(super) fn check(fields: &BTreeMap<String, MaskSpec>) -> Result<(), MaskError> {
     if fields.is_empty() {
         return Err(MaskError::new("fields names no path", "write fields: {PATH: MASK}"));
@@ -37,6 +43,7 @@ pub(super) fn check(fields: &BTreeMap<String, MaskSpec>) -> Result<(), MaskError
     Ok(())
 }
 
+/// Returns true for `*`, and for a name without the syntax of another tool's paths.
 fn is_member_name(part: &str) -> bool {
     let is_plain =
         part != "#" && !is_index(part) && !part.contains(is_path_syntax) && !part.contains("->");
@@ -61,6 +68,7 @@ enum FieldReplacement {
 }
 
 impl FieldReplacement {
+    /// Replaces a value, or each item of an array. A value that cannot be hashed becomes null.
     fn replace(&self, value: &mut Value) {
         match (self, &mut *value) {
             (_, Value::Null) => {}
@@ -84,7 +92,8 @@ impl FieldReplacement {
     }
 }
 
-/// Returns a constant as a number or a boolean if the original is one too, and otherwise as a string.
+/// Returns a constant as a number or a boolean if the original is one too, and otherwise as a
+/// string.
 fn constant_like(text: &str, original: &Value) -> Value {
     let typed = match original {
         Value::Number(_) => text.parse().ok().map(Value::Number),
@@ -96,17 +105,19 @@ fn constant_like(text: &str, original: &Value) -> Value {
 
 #[derive(Clone, Debug)]
 struct FieldMask {
+    /// The path as the user wrote it, for messages.
     written: String,
     /// The path in lower case.
     path: String,
     replacement: FieldReplacement,
 }
 
-/// The rest of a path at some value. A name can have several readings, and each leaves one.
+/// The part of a path that one reading has not matched yet. It is empty at the value to mask.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Remainder<'a> {
     path: &'a str,
-    /// False where the path only searches, so that a scalar there is an unrelated value.
+    /// Whether a scalar at this place becomes null. False for a reading that only guesses that a
+    /// name is flattened or an index, because a scalar there is an unrelated value.
     expects_object: bool,
 }
 
@@ -137,20 +148,23 @@ impl FieldMask {
                     }
                 }
             }
-            // A text in place of an object may have the hidden value, as a whole address has the street.
+            // A text in place of an object may have the hidden value, as a whole address has the
+            // street.
             _ if remainders.iter().any(|it| it.expects_object) => *value = Value::Null,
             _ => {}
         }
         is_found
     }
 
-    /// Returns what is left of the path after a member's name, which is nothing if it leads elsewhere.
-    /// A name such as `a.b` or `a[0].b` counts as several members, because documents are often flattened.
+    /// Returns the remainders after a member's name. The set is empty if the member is not on the
+    /// path. A name such as `a.b` or `a[0].b` counts as several members.
     fn after_name<'a>(
         &self,
         mut remainders: BTreeSet<Remainder<'a>>,
         name: &str,
     ) -> BTreeSet<Remainder<'a>> {
+        // `remainders` has the readings that continue with the name's next part. `below` has those
+        // in which a wildcard has taken the rest of the name.
         let mut below = BTreeSet::new();
         for part in name.split(['.', '[', ']']) {
             for Remainder { path, expects_object } in std::mem::take(&mut remainders) {
@@ -165,9 +179,12 @@ impl FieldMask {
                     remainders.insert(Remainder { path: rest, expects_object: true });
                 }
 
-                // A path skips the `0` of `a[0].b`, and the empty part after its bracket. It also skips
-                // a whole name, because PHP writes an array with gaps as an object with the indexes.
+                // A path skips the `0` of `a[0].b`, and the empty part after its bracket. It also
+                // skips a whole name, because PHP writes an array with gaps as an object with the
+                // indexes.
                 if is_index(part) {
+                    // The index may also be an ordinary name that the wildcard has taken, or belong
+                    // to a member of which the path has matched nothing.
                     let expects_object = expects_object && first != ANY_MEMBER && path != self.path;
                     remainders.insert(Remainder { path, expects_object });
                 }
@@ -200,6 +217,7 @@ impl DocumentMask {
         Some(Self(masks))
     }
 
+    /// Returns the masked JSON of a document. An empty text stays empty.
     pub(super) fn apply(&self, text: &str) -> String {
         if text.is_empty() {
             return String::new();

@@ -20,7 +20,8 @@ impl<'a> ArrayText<'a> {
 
         let mut array = Self { elements: Vec::new(), first_subscript: Some(lower_bound) };
         let mut rest = body.strip_prefix('{')?.strip_suffix('}')?.trim_ascii_start();
-        // Inner braces need not be balanced, because a stored condition such as `'{{1}'` must still parse.
+        // Inner braces need not be balanced, because a stored condition such as `'{{1}'` must still
+        // parse.
         while !rest.is_empty() {
             while let Some(inside) = rest.strip_prefix('{') {
                 array.first_subscript = None;
@@ -51,7 +52,8 @@ impl<'a> ArrayText<'a> {
     }
 }
 
-/// Splits the first element from a text.
+/// Returns the first element, with `None` for NULL, and the text after it. The outer `None` means
+/// that the text is invalid.
 fn element(text: &str) -> Option<(Option<Cow<'_, str>>, &str)> {
     let Some(quoted) = text.strip_prefix('"') else {
         let (bare, rest) = text.split_at(text.find([',', '}']).unwrap_or(text.len()));

@@ -30,7 +30,7 @@ pub enum CastType {
     Named(String),
 }
 
-/// The names of the types. A name comes before those that it starts with.
+/// The names of the types. The first match wins, so `double precision` must precede `double`.
 const NAMES: [(&str, CastType); 29] = [
     ("text", CastType::Text),
     ("varchar", CastType::Text),
@@ -64,6 +64,7 @@ const NAMES: [(&str, CastType); 29] = [
 ];
 
 impl ConditionParser<'_> {
+    /// Consumes one of [`NAMES`], if it comes next.
     pub(super) fn builtin_type(&mut self) -> Option<CastType> {
         NAMES.into_iter().find(|(name, _)| self.consume_keyword(name)).map(|(_, found)| found)
     }
@@ -90,10 +91,12 @@ impl ConditionParser<'_> {
     /// Gives a constant a type. Fails if a database would round or truncate it.
     pub(super) fn cast_literal(&self, literal: &SqlLiteral, to: CastType) -> Parsed<SqlLiteral> {
         let converted = match literal {
-            SqlLiteral::Typed(_, from) if ![&to, &CastType::Text].contains(&from) => None,
+            // A second cast is accepted only from the same type or from text.
+            SqlLiteral::Typed(_, from) if *from != to && *from != CastType::Text => None,
             _ => convert(literal.plain(), &to),
         };
         match converted {
+            // TRUE and FALSE already state their type.
             Some(value @ SqlLiteral::Boolean(_)) => Ok(value),
             Some(value) => Ok(SqlLiteral::Typed(Box::new(value), to)),
             None => Err(self.unsupported(
@@ -103,6 +106,8 @@ impl ConditionParser<'_> {
     }
 }
 
+/// Returns a constant as a value of the type `to`, or `None` if the cast would fail or change it. A
+/// date would lose its time, and a time without a zone its offset.
 fn convert(literal: &SqlLiteral, to: &CastType) -> Option<SqlLiteral> {
     use CastType as T;
     use SqlLiteral::{Boolean, Number, Text};

@@ -1,4 +1,5 @@
-//! Compiles a condition with the types of one table version, and evaluates it in SQL's three-valued logic.
+//! Compiles a condition with the types of one table version, and evaluates it in SQL's three-valued
+//! logic.
 //!
 //! `scope`, `value_type` and `collation` decide which tests give the source's answer. `expression`,
 //! `json` and `value_test` compute it.
@@ -6,6 +7,9 @@
 //! A row is a function from a column's index to its text. [`FilterMatch`] sorts as `No < Perhaps <
 //! Yes`, so AND is the minimum and OR the maximum. An error that is a `String` tells the user what
 //! to write instead.
+//!
+//! A condition may test a column that a migration adds later. In the table versions before that,
+//! the column counts as NULL.
 
 mod collation;
 mod expression;
@@ -51,7 +55,8 @@ pub(super) struct CompiledTest {
     column: usize,
     value: ValueExpression,
     check: CompiledCheck,
-    /// The case mappings that the source may use instead of the simple one. All must give the same result.
+    /// The rules for `lower` and `upper` that the source may use instead of `CaseMapping::Simple`.
+    /// A row is undecidable unless all of them give the same result.
     other_mappings: &'static [CaseMapping],
 }
 
@@ -71,9 +76,11 @@ enum CompiledCheck {
 }
 
 impl RowPredicate {
-    /// Compiles a condition whose columns have this version's names. `table` is the table as the rule names it.
+    /// Compiles a condition whose columns have this version's names. `table` is the table as the
+    /// rule names it.
     ///
-    /// Rewrites each test whose meaning depends on its type, so that the condition states that meaning.
+    /// Changes `LIKE` into `ILIKE` in `condition` where the value's type ignores case, so that SQL
+    /// which is generated from the condition has the same meaning.
     pub(super) fn new(
         condition: &mut RowCondition,
         scope: ConditionScope<'_>,
@@ -114,6 +121,7 @@ impl RowPredicate {
         terms.iter_mut().map(|term| Self::compile(term, scope, table)).collect()
     }
 
+    /// Compiles one test. `column` is the index of the column that an error at run time names.
     fn compile_test(
         value: &RowValue,
         check: &mut ValueCheck,
@@ -128,7 +136,8 @@ impl RowPredicate {
         })
     }
 
-    /// Tests a row. The error is the index of a column for whose value the source's answer is not known.
+    /// Tests a row. The error is the index of a column for whose value the source's answer is not
+    /// known.
     ///
     /// AND and OR stop at a term that decides them, so that a test can guard a cast.
     pub(super) fn test<'a>(
@@ -156,6 +165,7 @@ impl RowPredicate {
     }
 }
 
+/// Returns the error for a test whose result could differ from the source's.
 fn rejection(value: &RowValue, scope: ConditionScope<'_>, table: &str, remedy: &str) -> ShapeError {
     let name = value.columns().first().copied().unwrap_or_default();
     let declared = scope.position(name).map(|at| scope.table.columns[at].source_type.as_str());
@@ -174,6 +184,7 @@ impl CompiledTest {
     ) -> Result<Self, String> {
         let is_postgres = value_type.is_postgres();
         let check = CompiledCheck::new(value_type, check)?;
+        // Such a pattern matches only text in lower case.
         if matches!(&check, CompiledCheck::Like(pattern) if pattern.ignores_case) {
             value = value.with(TextOperation::Case(LetterCase::Lower));
         }
@@ -249,6 +260,7 @@ impl CompiledCheck {
         })
     }
 
+    /// Tests the text of a value, or `None` for NULL.
     fn result(&self, text: Option<&str>) -> Result<FilterMatch, Undecidable> {
         let Some(text) = text else {
             let is_null_test = matches!(self, Self::IsNull);

@@ -2,6 +2,11 @@
 //!
 //! Each function and operator is accepted only for the types and databases for which Highwater
 //! computes the same result as the source. An error's text tells the user what to write instead.
+//!
+//! `require` returns its text as the error unless its test holds. A type's `kind` says how values
+//! are compared: `PaddedText` is `char(n)`, and `Opaque` a type of which only the text is known.
+//! Its `facts` come from the source's catalog. They are absent if only a description is known. Its
+//! `member` and `case` record a JSON access and a `lower` or `upper` that produced the value.
 
 use highwater_connector::{Column, Dialect, TableDescription};
 
@@ -24,7 +29,7 @@ use crate::schema::described_types::DescribedTypes;
 pub(in crate::rules::shape) struct ConditionScope<'a> {
     pub(in crate::rules::shape) table: &'a TableDescription,
     pub(in crate::rules::shape) types: &'a DescribedTypes,
-    /// The catalog's columns, if they are known.
+    /// The catalog's columns, in the order of `table.columns`. Empty if they were not read.
     pub(in crate::rules::shape) facts: &'a [SourceColumn],
 }
 
@@ -36,7 +41,8 @@ impl ConditionScope<'_> {
         self.table.columns.iter().position(|column| column.name == name)
     }
 
-    /// Compiles a value. Returns `None` if it is always NULL, because the table gets its column only later.
+    /// Compiles a value. Returns `None` if it is always NULL, because the table gets its column
+    /// only later.
     pub(in crate::rules::shape) fn value(
         self,
         value: &RowValue,
@@ -56,6 +62,8 @@ impl ConditionScope<'_> {
         }
     }
 
+    /// Compiles `coalesce`, of which only the last argument may be a constant. Columns that this
+    /// version lacks are NULL, and are left out.
     fn coalesce(self, values: &[RowValue]) -> Result<Option<TypedValue>, String> {
         let (values, default) = match values {
             [others @ .., RowValue::Literal(default)] => (others, Some(default)),
@@ -83,6 +91,8 @@ impl ConditionScope<'_> {
             ValueTest::new(&common, CompareOperator::Eq, default)?;
             expressions.push(ValueExpression::Constant(text_of_constant(default, &common)));
         }
+        // This fact means that the source's `IS NULL` also accepts some values, such as a zero
+        // date. It no longer applies with a default.
         if let Some(facts) = &mut common.facts {
             facts.has_null_like_values &= default.is_none();
         }
@@ -92,12 +102,12 @@ impl ConditionScope<'_> {
 
 /// Rejects the types that MySQL's `coalesce` converts to text, or to a number in its own way.
 fn check_coalesce(value_type: &ValueType) -> Result<(), String> {
-    let is_kept = value_type.is_text()
+    let keeps_type = value_type.is_text()
         || value_type.is_plain_number()
         || value_type.described.logical == LogicalType::Float64
         || value_type.kind() == ComparisonKind::Boolean && !value_type.described.has_name(&["bit"]);
     require(
-        is_kept || !value_type.is_mysql(),
+        keeps_type || !value_type.is_mysql(),
         "write the test with OR and IS NULL, because the source's coalesce changes this type",
     )?;
     require(
@@ -107,6 +117,8 @@ fn check_coalesce(value_type: &ValueType) -> Result<(), String> {
     )
 }
 
+/// Returns true if two arguments of `coalesce` are compared in the same way, so that the type of
+/// the first can stand for both.
 fn is_comparable(one: &ValueType, other: &ValueType) -> bool {
     let is_same_type = one.described.base == other.described.base
         || one.is_plain_number() && other.is_plain_number()
@@ -117,7 +129,8 @@ fn is_comparable(one: &ValueType, other: &ValueType) -> bool {
         && has_same_collation(one, other)
 }
 
-/// Compares the catalog's facts about two collations. An unknown one equals only another unknown one.
+/// Compares the catalog's facts about two collations. An unknown one equals only another unknown
+/// one.
 fn has_same_collation(one: &ValueType, other: &ValueType) -> bool {
     match (&one.facts, &other.facts) {
         (Some(one), Some(other)) => {
@@ -154,6 +167,7 @@ fn text_of_constant(literal: &SqlLiteral, value_type: &ValueType) -> String {
     }
 }
 
+/// Adds an operation to a value, and returns the result with its type.
 fn apply(
     (value, value_type): TypedValue,
     operation: &ValueOperation,
@@ -208,6 +222,7 @@ fn change_case((value, value_type): TypedValue, case: LetterCase) -> Result<Type
     Ok((value.with(TextOperation::Case(case)), ValueType { case: Some(case), ..value_type }))
 }
 
+/// Compiles the cast of a column or a computed value. Only some of PostgreSQL's are supported.
 fn cast((value, value_type): TypedValue, to: &CastType) -> Result<TypedValue, String> {
     const REMEDY: &str = "test the column without a cast; for a day, test a range of times";
     require(value_type.is_postgres(), REMEDY)?;
@@ -215,11 +230,11 @@ fn cast((value, value_type): TypedValue, to: &CastType) -> Result<TypedValue, St
     let name = match to {
         CastType::Text => {
             // Only the catalog shows that a user-defined type is an enumeration.
-            let is_label = value_type.kind() == ComparisonKind::Opaque
+            let is_enumeration = value_type.kind() == ComparisonKind::Opaque
                 && is_user_defined(&value_type.column)
                 && value_type.facts.as_ref().is_none_or(|facts| !facts.labels.is_empty());
             require(
-                value_type.is_text() || is_label || value_type.kind() == ComparisonKind::Uuid,
+                value_type.is_text() || is_enumeration || value_type.kind() == ComparisonKind::Uuid,
                 REMEDY,
             )?;
             return Ok(to_text((value, value_type)));

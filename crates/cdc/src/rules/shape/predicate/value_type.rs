@@ -6,6 +6,9 @@
 //! text is known. Its *family* is the database, where `Collated` stands for MySQL, SQL Server and
 //! ServiceNow, whose usual collations ignore case. An operator is a *bound* if it tests order, as
 //! `<` does.
+//!
+//! The `check_` functions run when a condition is compiled, and not for each row. Those that need
+//! the catalog's `facts` pass if the catalog was not read.
 
 use highwater_connector::{Column, Dialect};
 
@@ -24,7 +27,8 @@ pub(in crate::rules::shape) struct ValueType {
     /// The column, with the type of the computed value.
     pub(in crate::rules::shape) column: Column,
     pub(in crate::rules::shape) described: DescribedType,
-    /// The catalog's entry, if it was read.
+    /// The catalog's entry, if it was read. Its `has_own_` flags say that the column's collation or
+    /// locale differs from plain code points in order, equality or case.
     pub(in crate::rules::shape) facts: Option<SourceColumn>,
     /// The case of all letters, if a function has changed it.
     pub(super) case: Option<LetterCase>,
@@ -38,6 +42,7 @@ pub(in crate::rules::shape) enum LetterCase {
     Upper,
 }
 
+/// Fails with `remedy` unless the condition holds.
 pub(super) fn require(holds: bool, remedy: &str) -> Result<(), String> {
     if holds { Ok(()) } else { Err(remedy.to_owned()) }
 }
@@ -51,7 +56,8 @@ impl ValueType {
         Self { column: column.clone(), described, facts: facts.cloned(), case: None, member: None }
     }
 
-    /// Returns another type of the same database, with the same collation.
+    /// Returns the type `name` of the same database, with the same collation. It is the type of a
+    /// computed value, which is always text in memory.
     pub(super) fn retyped(mut self, name: &str) -> Self {
         self.described = self.described.named(name);
         name.clone_into(&mut self.column.source_type);
@@ -118,7 +124,8 @@ impl ValueType {
         )
     }
 
-    /// Checks what a constant's cast and the value's functions add to a comparison.
+    /// Rejects a comparison that the source could answer differently because of the constant's
+    /// cast, a `lower` or `upper`, or a JSON access.
     pub(super) fn check_constant(
         &self,
         operator: CompareOperator,
@@ -196,6 +203,8 @@ impl ValueType {
         )
     }
 
+    /// Rejects a `LIKE` that the source could answer differently because of padding, escapes, a
+    /// collation or a locale.
     pub(super) fn check_pattern(&self, pattern: &LikePattern) -> Result<(), String> {
         require(self.is_text(), "use LIKE only on text")?;
         if self.member.is_some() && !self.is_postgres() {
@@ -211,7 +220,8 @@ impl ValueType {
         self.check_exact_equality()?;
         self.check_escapes(pattern)?;
 
-        // A collation can find even a digit equal to another character.
+        // A collation can find even a digit equal to another character. Without BINARY, only a
+        // MySQL pattern that consists of wildcards is safe.
         let letters = pattern.letters();
         require(
             self.family() != DatabaseFamily::Collated
@@ -252,7 +262,8 @@ impl ValueType {
                 !has_plain_backslash,
                 "add an ESCAPE clause, because the source has no default escape character",
             ),
-            // MySQL's strings keep a backslash only before a wildcard.
+            // MySQL, or a description that names no database. MySQL's strings keep a backslash only
+            // before a wildcard.
             _ => require(
                 !pattern.letters().contains('\\'),
                 "write a backslash only before % or _, because it also escapes the string",
