@@ -1,11 +1,15 @@
-//! Asks `sys_audit` which rows once had one of a table's classes, and finds the classes for which it
-//! cannot tell.
+//! Asks `sys_audit` which rows once had one of a table's classes, and finds the classes for which
+//! it cannot tell.
 //!
 //! That table is far too large to poll, so it is queried only by `documentkey`.
 //!
 //! A row's *class* is the most specific table that has it. A change of class writes an audit
 //! *entry* with the old class, but only if the new class is audited. A *lineage* is a table
 //! followed by the tables that it extends.
+//!
+//! `class_feed` calls this for each page of changed rows of the *base table*, such as `task`. A
+//! list response has a count from before access rules, so a count above its length shows hidden
+//! rows.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,7 +19,7 @@ use tokio::time::Instant;
 
 use super::class_changes::ClassEffect;
 use super::lookup::IDS_AT_ONCE;
-use super::table::{CLASS, DELETED_ID, Table};
+use super::table::{CLASS, DELETED_ID as AUDITED_ID, Table};
 use crate::call::Call;
 use crate::client::Client;
 use crate::clock::Second;
@@ -42,6 +46,7 @@ pub(super) struct Entry {
     pub(super) time: Second,
 }
 
+/// Reads the audit for one table, and caches the facts about the classes that it meets.
 pub(super) struct ClassAudit {
     lineages: BTreeMap<String, Lineage>,
     /// The classes whose audit setting has been read.
@@ -50,7 +55,8 @@ pub(super) struct ClassAudit {
     expiry: Instant,
     /// The classes outside the table that have updated rows, and are not known to be audited.
     unaudited: BTreeSet<String>,
-    /// Whether a lookup has counted entries that it did not return.
+    /// Whether a lookup has counted entries that it did not return. It is never reset, because
+    /// their deletes may have been missed.
     pub(super) has_hidden_entries: bool,
 }
 
@@ -74,7 +80,8 @@ impl ClassAudit {
         Ok(self.lineages.entry(class.to_owned()).or_insert(lineage))
     }
 
-    /// Returns the entries of these rows that were written at or after `since`.
+    /// Returns the entries, from `since` on, which show that one of the rows `ids` had a class of
+    /// `table`.
     pub(super) async fn entries(
         &mut self,
         client: &Client,
@@ -82,10 +89,10 @@ impl ClassAudit {
         ids: &[&str],
         since: Second,
     ) -> Result<Vec<Entry>, Error> {
-        let columns = ["sys_id", DELETED_ID, "fieldname", "oldvalue", "sys_created_on"];
+        let columns = ["sys_id", AUDITED_ID, "fieldname", "oldvalue", "sys_created_on"];
         let mut rows = Vec::new();
         for ids in ids.chunks(IDS_AT_ONCE) {
-            let query = format!("{DELETED_ID}IN{}^fieldname={CLASS}", escaped(&ids.join(",")));
+            let query = format!("{AUDITED_ID}IN{}^fieldname={CLASS}", escaped(&ids.join(",")));
             let call = Call::list(AUDIT, &query, MAX_ENTRIES);
             let (page, count) =
                 client.rows(&call.with("sysparm_fields", columns.join(","))).await?;
@@ -95,6 +102,7 @@ impl ClassAudit {
 
         let mut entries = Vec::new();
         for row in &rows {
+            // Each of these is an error if access rules hide its column.
             let [id, key, field, old_class, time] =
                 columns.map(|it| row.text(it).ok_or_else(|| Error::ColumnHidden(it.to_owned())));
             let old_class = old_class?;
@@ -113,7 +121,8 @@ impl ClassAudit {
         Ok(entries)
     }
 
-    /// Finds out whether a move from `table` into each of the `classes` would have been audited.
+    /// Finds out whether a move from `table` into each of the `classes` would have been audited,
+    /// and updates `unaudited`. A class needs no audit if its rows stay in the table's topic.
     pub(super) async fn check_classes(
         &mut self,
         client: &Client,
@@ -188,13 +197,14 @@ pub(super) fn note(table: &str) -> Finding {
     )
 }
 
-/// Checks that lookups by key work. If the instance dropped their term, each would scan the audit.
+/// Checks that lookups by key work. The instance silently ignores a condition that it rejects, and
+/// each lookup would then scan the audit.
 pub(super) async fn check_lookups(client: &Client) -> Result<(), Error> {
-    let call = Call::list(AUDIT, &format!("{DELETED_ID}=no_such_row"), 1)
+    let call = Call::list(AUDIT, &format!("{AUDITED_ID}=no_such_row"), 1)
         .with("sysparm_fields", "sys_id")
         .with("sysparm_no_count", true);
     if client.rows(&call).await?.0.is_empty() {
         return Ok(());
     }
-    Err(Error::QueryIgnored(format!("conditions on {AUDIT}.{DELETED_ID} are ignored")))
+    Err(Error::QueryIgnored(format!("conditions on {AUDIT}.{AUDITED_ID} are ignored")))
 }

@@ -1,11 +1,15 @@
 //! Decides which rows have left a table by a change of their class.
 //!
-//! Such a row keeps its ID and gets a new timestamp, but the instance records no delete (KB0727652).
-//! Only the *base table* of the hierarchy, such as `task`, still returns it.
+//! Such a row keeps its ID and gets a new timestamp, but the instance records no delete
+//! (KB0727652). Only the *base table* of the hierarchy, such as `task`, still returns it.
 //!
 //! A row's *class* is the most specific table that has it, such as `incident`. A *lineage* is a
 //! table followed by the tables that it extends, as far as access rules show them. A *departure* is
 //! a row's move to a class outside the table.
+//!
+//! Both ServiceNow sources poll the base table for candidates, and confirm them with [`departed`].
+//! A poll's *overlap* is the time before its position that it reads again, for rows that appear
+//! late.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -34,7 +38,9 @@ pub(super) const HIDDEN_BASE: &str = "its base table is hidden in sys_db_object"
 pub(super) enum Base {
     /// The table extends no other, so no row can leave it.
     Itself,
+    /// The name of the base table.
     Table(String),
+    /// Access rules hide the top of the table's lineage.
     Unknown,
 }
 
@@ -102,7 +108,8 @@ pub(super) enum ClassEffect {
 }
 
 impl ClassEffect {
-    /// `tables` are those that share the table's topic, where a row keeps its key.
+    /// Classifies a class by its lineage. `tables` are the table and the others that share its
+    /// topic. A row that moves between them keeps its key there, so it must not be deleted.
     pub(super) fn of(class: &Lineage, tables: &[String], base: &str) -> Self {
         if tables.iter().any(|table| class.contains(table)) {
             Self::Keeps
@@ -116,7 +123,9 @@ impl ClassEffect {
     }
 }
 
+/// The result of [`departed`].
 pub(super) struct Departures {
+    /// The rows that are proven to have left the table.
     pub(super) ids: BTreeSet<String>,
     /// The reason that further rows, which are kept, may have left too.
     pub(super) doubt: Option<String>,
@@ -125,19 +134,20 @@ pub(super) struct Departures {
 /// Returns the `candidates` that have left `table`. They map a row's ID to the class in which it
 /// was seen.
 ///
-/// Absence alone proves nothing, because a before-query rule also removes a row from counts. The
-/// class alone proves nothing either, because the row may have returned since (rule R13).
+/// A row must both be in an outside class and be absent from the table (rule R13). Absence alone
+/// proves nothing, because a before-query business rule can hide a row even from counts. The class
+/// alone proves nothing either, because the row may have returned since.
 pub(super) async fn departed(
     client: &Client,
     table: &Table,
     base: &str,
     candidates: &BTreeMap<String, String>,
 ) -> Result<Departures, Error> {
-    let mut outside = BTreeSet::new();
+    let mut outside_classes = BTreeSet::new();
     let mut doubt = None;
     for class in BTreeSet::from_iter(candidates.values()) {
         match ClassEffect::of(&Lineage::visible(client, class).await?, &table.topic_tables, base) {
-            ClassEffect::Removes => outside.extend([class]),
+            ClassEffect::Removes => outside_classes.extend([class]),
             ClassEffect::Keeps => {}
             ClassEffect::Unknown => {
                 doubt = Some(format!("the class {class:.80} is hidden in sys_db_object"))
@@ -145,7 +155,7 @@ pub(super) async fn departed(
         }
     }
 
-    let moved = candidates.iter().filter(|(_, class)| outside.contains(class));
+    let moved = candidates.iter().filter(|(_, class)| outside_classes.contains(class));
     let ids: Vec<_> = moved.map(|(id, _)| id.clone()).collect();
 
     // The lookup omits the table's query, because a row that fails it is still in the table.

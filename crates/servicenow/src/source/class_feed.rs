@@ -6,7 +6,11 @@
 //!
 //! It stores two positions: `read_until` in the base table, and `audit_until` in the audit. An
 //! entry up to `audit_until` has caused its delete. A poll's *horizon* is the time up to which it
-//! is complete.
+//! is complete. Its *overlap* is the time before its position that it reads again.
+//!
+//! The table's poller calls [`ClassFeed::step`] whenever the feed is due. A slow request continues
+//! in the background between steps. A `listing` is the settings that poll the base table, and
+//! `table` is always the captured table.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -38,6 +42,7 @@ const MAX_NEWER_ROWS: usize = 1_000;
 /// The pause after a failure, such as a missing permission.
 const RETRY_PAUSE: Duration = Duration::from_secs(300);
 
+/// The result of [`ClassFeed::step`].
 pub(super) struct ClassStep {
     /// The rows of the base table that have left the table.
     pub(super) departed: Vec<PositionedRow>,
@@ -48,8 +53,11 @@ pub(super) struct ClassStep {
 
 /// The state of the reader of the base table.
 enum BaseReader {
+    /// There is no reader yet, or it has failed. The next step creates one at `read_until`.
     Closed,
+    /// The next step sends a request.
     Idle(Box<SteppedReader>),
+    /// A request runs in the background, and returns the reader with its result.
     Reading(Detached<(SteppedReader, PollStep)>),
 }
 
@@ -63,9 +71,11 @@ pub(super) struct ClassFeed {
     audit: ClassAudit,
     /// The time of each entry after `progress.audit_until` that has caused a delete, by its ID.
     emitted: BTreeMap<String, Second>,
-    /// The reason that an earlier page may have had further departures.
+    /// The reason that an earlier page may have had further departures. It is never cleared,
+    /// because those rows may remain in copies.
     doubt: Option<String>,
-    /// The reason that changes of class may be missed.
+    /// The cause in the current warning that changes of class may be missed. The end of each poll
+    /// replaces it.
     problem: Option<String>,
 }
 
@@ -147,8 +157,10 @@ impl ClassFeed {
         Ok(())
     }
 
-    /// Handles the result of a step, if it has one. After an error the reader is dropped, because it
-    /// remembers the page as read.
+    /// Waits briefly for a request, and returns the rows of its page that have left `table`.
+    ///
+    /// After an error `base` stays `Closed`. The reader already counts the page as read, so only a
+    /// new reader fetches it again.
     async fn receive(
         &mut self,
         client: &Client,
@@ -172,6 +184,7 @@ impl ClassFeed {
                 self.due = Instant::now();
             }
             PollStep::End(horizon) => {
+                // Without new classes, this only checks the unaudited ones again.
                 self.audit.check_classes(client, table, &listing.name, BTreeSet::new()).await?;
                 let hidden =
                     self.audit.has_hidden_entries.then(|| class_changes::hidden_rows(AUDIT));
@@ -205,8 +218,9 @@ impl ClassFeed {
         let classes = BTreeSet::from_iter(classes);
         self.audit.check_classes(client, table, base, classes).await?;
 
-        let former_rows: BTreeSet<_> = entries.iter().map(|entry| &entry.row).collect();
-        candidates.retain(|id, _| former_rows.contains(id));
+        // Most candidates were never in the table. Only an entry shows that one was.
+        let once_in_table: BTreeSet<_> = entries.iter().map(|entry| &entry.row).collect();
+        candidates.retain(|id, _| once_in_table.contains(id));
         let Departures { ids: departed, doubt } =
             class_changes::departed(client, table, base, &candidates).await?;
         self.doubt = self.doubt.take().or(doubt);
@@ -234,8 +248,8 @@ impl ClassFeed {
         Ok(entries)
     }
 
-    /// Moves the stored position of the audit past the emitted entries, after a poll up to `horizon`.
-    /// A restart then does not delete their rows again.
+    /// Moves the stored position of the audit past the emitted entries, after a poll up to
+    /// `horizon`. A restart then does not delete their rows again.
     async fn advance_audit_position(
         &mut self,
         client: &Client,
@@ -250,8 +264,9 @@ impl ClassFeed {
             return Ok(());
         };
 
-        // No poll has seen a row that left earlier and has been updated ever since. Such a row is
-        // now newer than the horizon, and its entry must stay after the position.
+        // A row can leave the table before `until`, and then be updated so often that its timestamp
+        // stays after each poll's horizon. Moving the position past its entry would lose its
+        // delete, so the rows after the horizon are searched for such entries first.
         let call = listing.list(&format!("{}>{horizon}", listing.time_column), MAX_NEWER_ROWS);
         let (newer, count) = client.rows(&call).await?;
         // An incomplete list could lack such a row, so the position stays.
@@ -268,7 +283,8 @@ impl ClassFeed {
     }
 }
 
-/// Returns the class of each row of the base table by its ID, unless the class is one of the table's.
+/// Returns the class of each row of the base table by its ID, unless the class is one of the
+/// table's.
 fn in_other_classes(rows: &[Row], table: &Table) -> BTreeMap<String, String> {
     let listed = rows.iter().filter_map(|row| row.text("sys_id").zip(row.text(CLASS)));
     listed

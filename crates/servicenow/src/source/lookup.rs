@@ -1,4 +1,8 @@
 //! Finds out whether a table still has some rows, before their deletes are emitted.
+//!
+//! An access rule can hide a row from a response, and such a row must not be deleted. The instance
+//! counts rows before it applies those rules, so a count above the number of returned rows reveals
+//! it.
 
 use std::collections::BTreeSet;
 
@@ -26,6 +30,7 @@ impl Matches {
             client.rows(&table.cursors_only().list(&query, 10 * IDS_AT_ONCE)).await?;
         let visible: BTreeSet<_> =
             rows.iter().filter_map(|row| row.text("sys_id")).map(str::to_owned).collect();
+        // The instance silently ignores a condition that it rejects, and then returns other rows.
         if visible.iter().any(|found| !ids.iter().any(|id| id.eq_ignore_ascii_case(found))) {
             return Err(Error::QueryIgnored("conditions on sys_id are ignored".to_owned()));
         }
@@ -36,6 +41,7 @@ impl Matches {
             None => {
                 let call = table.scoped(Call::count(&table.name, &query));
                 match client.read(&call, Answer::aggregate_count).await {
+                    // Without any count, hidden rows cannot be detected.
                     Err(Error::Refused(_)) => rows.len(),
                     count => count?,
                 }
@@ -46,7 +52,7 @@ impl Matches {
 }
 
 /// Returns the `ids` whose rows match the table's query, including rows that an access rule hides
-/// (rule R13).
+/// (rule R13). An ID that a query cannot express is not looked up, and counts as absent.
 pub(super) async fn existing_ids(
     client: &Client,
     table: &Table,

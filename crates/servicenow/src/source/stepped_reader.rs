@@ -1,6 +1,7 @@
 //! Runs a reader's polls one request at a time, for callers that schedule the polls themselves.
 //!
-//! The reader calls a poll a *sweep*.
+//! A *poll* lists, page by page, the rows that have changed since the previous one. The reader
+//! calls it a *sweep*.
 
 use std::sync::Arc;
 
@@ -26,9 +27,11 @@ enum PollState {
     BetweenPolls,
 }
 
+/// The result of one step.
 pub(super) enum PollStep {
+    /// The next page of the current poll.
     Rows(Vec<PositionedRow>),
-    /// The poll is complete up to this second.
+    /// No poll is in progress, and the table is read up to this second, if one is known.
     End(Option<Second>),
 }
 
@@ -48,7 +51,8 @@ impl SteppedReader {
                 self.state = PollState::Polling;
             }
             PollState::BetweenPolls => {
-                // No poll begins within the same second of the instance's clock as the previous one.
+                // No poll begins within the same second of the instance's clock as the previous
+                // one. The step then returns the previous end again.
                 let has_begun = self.reader.sweep_again().await?;
                 self.state = if has_begun { PollState::Polling } else { PollState::BetweenPolls };
             }

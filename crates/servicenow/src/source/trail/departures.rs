@@ -1,5 +1,10 @@
 //! Deletes the rows that leave a table by a change of their class.
 //!
+//! A row's *class* is the most specific table that has it, such as `incident`. When it changes, the
+//! instance records no delete, and only the *base table*, such as `task`, still shows the row. The
+//! source therefore *tracks* the IDs that it has delivered of each table (`tracking`). It deletes a
+//! tracked row that is seen in an outside class, once a lookup confirms that it has left.
+//!
 //! A *family* is the tracked tables that have one base table. They share its polls, so that the
 //! instance lists each changed row once, however many of its classes are selected.
 //!
@@ -60,6 +65,7 @@ fn sightings(page: &[PositionedRow], id_column: &str, class_column: &str) -> Vec
 enum Part {
     /// Lists the IDs of the tables whose rows were delivered before they were tracked.
     Ids,
+    /// Polls the base table for changed rows, whose class shows whether they have left.
     BaseRows,
     /// Finds the rows that were deleted in their new class before the base table showed them.
     Deletes,
@@ -73,6 +79,7 @@ enum Fetched {
 
 /// The next action of a family. `Ids`, `BaseRows` and `Deletes` send the next request of that part.
 enum Stage {
+    /// The next step begins a round.
     Resting,
     Ids(QualifiedName, Box<Scan>),
     BaseRows,
@@ -89,13 +96,17 @@ enum StepError {
     Task(ConnectorError),
 }
 
+/// The state in memory of one family's polls. The stored positions are in [`FamilyPosition`].
 pub(super) struct Family {
     /// The settings that list the changed rows of the base table.
     listing: Table,
-    /// The readers. One that fails is dropped, because it may remember its page as read.
+    /// The readers of the base table and of `sys_audit_delete`. A request takes its reader, which
+    /// is put back only after its page is handled. After a failure, a new reader therefore starts
+    /// at the stored position and reads that page again.
     base_rows: Option<SteppedReader>,
     deletes: Option<SteppedReader>,
     stage: Stage,
+    /// The time of the next step.
     due: Instant,
     /// The part that got no usable response, until it succeeds. Meanwhile, a warning is shown, and
     /// barriers neither wait for the family nor shorten its rest.
@@ -142,6 +153,7 @@ async fn fetch_step(reader: SteppedReader) -> Result<Fetched, Error> {
 }
 
 impl Trail {
+    /// Returns the tables of the family with this base table.
     fn members(&self, base: &str) -> impl Iterator<Item = &Polled> {
         let tables = self.tables.values();
         tables.filter(move |polled| self.tracking(&polled.name).is_some_and(|it| it.base == base))
@@ -160,6 +172,7 @@ impl Trail {
         self.context.state.header().own.families.get(base).copied()
     }
 
+    /// Changes the family's stored positions. An unchanged state is not written again.
     fn move_position(&mut self, base: &str, change: impl FnOnce(&mut FamilyPosition)) {
         let Some(before) = self.family_position(base) else { return };
         let mut after = before;
@@ -172,6 +185,7 @@ impl Trail {
     /// Begins to poll the base table of `member`, unless that already happens.
     pub(super) fn add_family(&mut self, base: &str, member: &Table) -> Result<()> {
         if self.family_position(base).is_none() {
+            // The family starts just before the time up to which its table can be polled now.
             let start = ReadUntil::new(self.now()?.minus(member.lag + 1).0);
             let position = FamilyPosition { base_rows: start, deletes: start };
             self.context.state.header_mut().own.families.insert(base.to_owned(), position);
@@ -235,7 +249,8 @@ impl Trail {
         Ok(())
     }
 
-    /// Returns the stage after the family's present one, and sends its request if it has one.
+    /// Takes the family's stage, and returns the next one, which the caller must enter. That is
+    /// `Waiting` if a request was sent now, or is still running.
     fn next_request(&mut self, family: &mut Family) -> Stage {
         let base = &family.listing.name.clone();
         let Some(position) = self.family_position(base) else { return Stage::Resting };
@@ -267,7 +282,8 @@ impl Trail {
         }
     }
 
-    /// Returns the next stage. The base table waits until all IDs are known.
+    /// Returns the scan of the next table whose IDs are incomplete, or else `BaseRows`. The base
+    /// table must wait, because a row whose ID is not tracked yet would get no delete.
     fn next_id_scan(&mut self, family: &mut Family) -> Stage {
         let pending = self
             .members(&family.listing.name)
@@ -279,8 +295,8 @@ impl Trail {
         Stage::Ids(table, Box::new(scan))
     }
 
-    /// Handles the result of a request, if it has one. A failure becomes a warning. It moves no
-    /// position, so the departures of the listed IDs arrive once the request succeeds.
+    /// Waits briefly for a request, and handles its result. A failed request becomes a warning. It
+    /// moves no position, so the deletes arrive once a later request succeeds.
     async fn receive(
         &mut self,
         family: &mut Family,
@@ -330,7 +346,7 @@ impl Trail {
         }
     }
 
-    /// Replaces a part's warning with `problem`, and ends its stall.
+    /// Replaces a part's warning with `problem`, or removes it for `None`. Ends the part's stall.
     fn record_outcome(&mut self, family: &mut Family, part: Part, problem: Option<String>) {
         family.stalled.take_if(|stalled| *stalled == part);
 
@@ -352,6 +368,7 @@ impl Trail {
         warn(&mut self.context, kind, base, finding);
     }
 
+    /// Processes the response to a request of `part`, and returns the next stage.
     async fn handle(
         &mut self,
         family: &mut Family,
@@ -459,6 +476,7 @@ impl Trail {
         }
 
         for Sighting { id, time, .. } in sightings {
+            // A page can have a row twice, but it gets one delete.
             if departed.remove(id) {
                 self.write_delete(polled, id, *time).map_err(StepError::Task)?;
             }
@@ -466,11 +484,12 @@ impl Trail {
         Ok(())
     }
 
-    /// Returns the table's rows that were sighted in a class which is not known to be its own.
+    /// Returns the class by ID of each tracked row that was sighted in a class which is not known
+    /// to be the table's own.
     fn candidates(&self, polled: &Polled, sightings: &[Sighting]) -> BTreeMap<String, String> {
         let ids = self.ids(&polled.name);
         let foreign = sightings.iter().filter(|it| !polled.classes.contains(&it.class));
-        let own = foreign.filter(|it| ids.contains(&it.id));
-        own.map(|it| (it.id.clone(), it.class.clone())).collect()
+        let tracked = foreign.filter(|it| ids.contains(&it.id));
+        tracked.map(|it| (it.id.clone(), it.class.clone())).collect()
     }
 }

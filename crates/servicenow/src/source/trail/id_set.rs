@@ -1,4 +1,5 @@
-//! The stored set of a table's row IDs. No I/O.
+//! The stored set of a table's row IDs, by which `tracking` knows the rows that consumers have. No
+//! I/O: a change is returned as [`Edits`], which the caller applies before the next one.
 //!
 //! Each ID becomes a key of 8 bytes. The sorted keys are divided into blocks, so that a new row
 //! rewrites only one small entry of the state topic. A block is stored as the state of a table
@@ -29,13 +30,14 @@ pub(super) fn owner(entry: &QualifiedName) -> Option<&str> {
 }
 
 /// Returns the ID's first six hexadecimal digits, followed by 40 bits of its hash. A snapshot reads
-/// IDs in order, so each of its pages changes few blocks.
+/// IDs in order, so each of its pages changes few blocks. Keys are stored, so this must not change.
 fn key(id: &str) -> u64 {
     let digits = id.get(..6).and_then(|digits| u64::from_str_radix(digits, 16).ok());
     let hash = Sha256::digest(id);
     hash.iter().take(5).fold(digits.unwrap_or(0), |key, byte| key << 8 | u64::from(*byte))
 }
 
+/// Returns `None` for a block without keys, which is removed.
 fn encode(keys: &[u64]) -> Option<TableState> {
     let bytes: Vec<_> = keys.iter().flat_map(|key| key.to_be_bytes()).collect();
     (!keys.is_empty()).then(|| TableState::of_ids(STANDARD.encode(bytes)))
@@ -53,6 +55,7 @@ pub(super) struct IdSet<'a> {
 }
 
 impl IdSet<'_> {
+    /// Returns a name that sorts as `lowest` does, so that a range of `states` finds a block.
     fn block_name(&self, lowest: u64) -> QualifiedName {
         QualifiedName {
             schema: format!("{SCHEMA_PREFIX}{}", self.table),
@@ -85,6 +88,7 @@ impl IdSet<'_> {
         let Err(index) = keys.binary_search(&key) else { return Edits::new() };
         keys.insert(index, key);
 
+        // An overfull block gives its upper half to a new one. Otherwise `upper` is empty.
         let upper =
             keys.split_off(if keys.len() > BLOCK_KEYS { BLOCK_KEYS / 2 } else { keys.len() });
         let mut edits = vec![(name, encode(&keys))];

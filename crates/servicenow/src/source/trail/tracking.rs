@@ -1,7 +1,9 @@
 //! Tracks the IDs of the rows that consumers have of a table that extends another.
 //!
-//! The base table does not show a row's earlier class. Only these IDs tell a row that has left the
-//! table from one that was never in it.
+//! A row can move to another *class*, as from `incident` to `problem`, without a delete. The *base
+//! table*, such as `task`, shows its new class but not the earlier one. Only these IDs tell a row
+//! that has left the table from one that was never in it. `departures` polls the base table, once
+//! for the *family* of all tables that extend it, and writes the deletes.
 //!
 //! The state topic has the IDs in *blocks*, and a [`Tracking`] for each table. Its `listing` says
 //! whether the IDs are complete, are still being listed from the instance, or have reached the
@@ -59,6 +61,7 @@ impl Trail {
     pub(super) fn resume_tracking(&mut self) {
         let limit = self.context.settings.tracked_rows();
         for name in self.tables.keys() {
+            // Damaged tracking is discarded. `follow_base` then lists the table's IDs again.
             let stored = self.tracking(name).filter(|tracking| self.is_intact(name, tracking));
             let tracking = stored.cloned().and_then(|tracking| tracking.with_limit(limit));
             self.context.state.change_table(name, |state| state.tracking = tracking);
@@ -93,7 +96,8 @@ impl Trail {
         polled.is_base_table = base == Base::Itself;
         let Base::Table(base) = base else { return Ok(()) };
 
-        // A first snapshot that has not begun will show every row.
+        // A first snapshot that has not begun will pass every row to `track`. Otherwise consumers
+        // already have rows, whose IDs must be listed from the instance.
         let job = self.context.jobs.job(name);
         let is_new = job.is_some_and(|job| job.is_first && !job.cursor.has_begun());
         let listing = if is_new { IdListing::Complete } else { IdListing::After(None) };
@@ -110,8 +114,10 @@ impl Trail {
         }
     }
 
+    /// Returns the number of IDs of all tables, to which the limit applies.
     fn tracked_total(&self) -> usize {
-        // The blocks sort before the tables, so the range skips them.
+        // The schemas of the blocks (`ids_TABLE`) sort before that of the tables (`public`), so the
+        // range skips them.
         let tables = self.context.state.tables().range(qualified("")..);
         tables.filter_map(|(_, state)| Some(state.tracking.as_ref()?.rows)).sum()
     }
