@@ -1,7 +1,12 @@
-//! A remedy as a list of typed parts, which a printer words for a command or a pipeline file. No I/O.
+//! A remedy as a list of typed parts, which a printer words for a command or a pipeline file. No
+//! I/O.
 //!
-//! Code that knows its reader builds an [`Advice`]. `ConnectorError`, `Finding`, `Hold` and a status
-//! record have only a string for their remedy, so [`Advice::read`] decodes those.
+//! Code that knows its reader builds an [`Advice`]. `ConnectorError`, `Finding`, `Hold` and a
+//! status record have only a string for their remedy, so [`Advice::read`] decodes those.
+//!
+//! `pieces` splits such a string into prose, SQL, shell commands and text in backticks. An
+//! [`Action`] is the meaning of a command that acts on one connector, such as a restart. A
+//! [`Phrase`] is a fixed wording that a printer may replace, such as "restart the task".
 //!
 //! *Row data* is a value from a user's table. A message has it between two markers, so that the
 //! server can hide it.
@@ -129,6 +134,7 @@ impl Advice {
         advice
     }
 
+    /// Appends sentences, in which each known phrase becomes a part of its own.
     fn push_prose(&mut self, mut prose: &str) {
         // Phrases are found from the end of the text, so the parts are collected in reverse order.
         let mut reversed = Vec::new();
@@ -144,6 +150,7 @@ impl Advice {
         }
     }
 
+    /// Appends a sequence of shell commands, each as an action if it is one.
     fn push_commands(&mut self, commands: &[Command<'_>]) {
         for (index, command) in commands.iter().enumerate() {
             if index > 0 {

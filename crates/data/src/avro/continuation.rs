@@ -1,14 +1,19 @@
-//! Fits a schema to the latest one of its subject, so that a registry finds them compatible. No I/O.
+//! Fits a schema to the latest one of its subject, so that a registry finds them compatible. No
+//! I/O.
 //!
-//! The result has the same fields in the same order, and accepts every value of the wanted schema.
+//! `wanted` is the schema that the writer would register, and `latest` the newest one in the
+//! registry, which another tool may have written. The result has the fields of `wanted` in their
+//! order, and accepts all its values. It takes the defaults and the optionality of `latest` where
+//! it can.
 
 use crate::schema::{Field, Fields, Schema, Type};
 
-/// Returns the schema for the values of `wanted` that differs least from `latest`. It equals `latest`
-/// if that can hold them.
+/// Returns the schema for the values of `wanted` that differs least from `latest`. It equals
+/// `latest` if that can hold them.
 pub(crate) fn continued(wanted: &Schema, latest: &Schema) -> Schema {
     let is_optional = wanted.is_optional() || latest.is_optional();
     let kind = match (wanted.kind(), latest.kind()) {
+        // Another name is another record or logical type, so its parts are unrelated.
         (kind, _) if wanted.name() != latest.name() => kind.clone(),
         (Type::Struct(fields), Type::Struct(earlier)) => {
             Type::Struct(continued_fields(fields, earlier))
@@ -22,7 +27,8 @@ pub(crate) fn continued(wanted: &Schema, latest: &Schema) -> Schema {
         return latest.clone().optional(is_optional);
     }
 
-    // Older versions may lack the field. A default of another type is of no use, so null replaces it.
+    // The type has changed, so the default of `latest` does not fit. The field still needs one,
+    // because older versions may lack it, and an optional field has the default null.
     let loses_default = wanted.default_value().is_null() && !latest.default_value().is_null();
     Schema::like(kind, wanted)
         .with_default(wanted.default_value().clone())
@@ -43,8 +49,8 @@ fn continued_fields(wanted: &Fields, latest: &Fields) -> Fields {
     fields
 }
 
-/// Returns true if both have the same logical type, and `latest` has each parameter of `wanted`, such
-/// as a decimal's scale.
+/// Returns true if both have the same logical type, and `latest` has each parameter of `wanted`,
+/// such as a decimal's scale.
 fn has_same_meaning(wanted: &Schema, latest: &Schema) -> bool {
     let mut parameters = wanted.parameters().into_iter().flatten();
     wanted.name() == latest.name()

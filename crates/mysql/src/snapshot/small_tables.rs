@@ -1,13 +1,15 @@
 //! Reads the first snapshots of consecutive small tables in a few round trips.
 //!
 //! The queries of a group share a request, but not a transaction, so they lock one table at a time.
-//! A table's rows are used only if the log shows no change to it from before the queries until after
-//! them. They are then its rows at the connector's position. Any other table is read alone, which
-//! merges its changes or reports its error.
+//! A table's rows are used only if the log shows no change to it from before the queries until
+//! after them. They are then its rows at the connector's position. Any other table is read alone,
+//! which merges its changes or reports its error.
 //!
 //! A *job* is the pending snapshot of one table. The *tracker* follows the tables' definitions and
 //! changes in the binary log, and `catch_up` reads that log to its present end. A *direct copy*
-//! sends a large table's rows to a sink without the trail.
+//! sends a large table's rows to a sink without the trail. A *group* is the tables that are read
+//! together, and a table that is read *alone* is read in chunks. A *checkpoint* waits until the
+//! records so far are stored.
 
 use bytes::Bytes;
 use highwater_cdc::SnapshotMark;
@@ -50,15 +52,17 @@ impl MySqlSource {
 
         let mut tables = self.check_group(names).await?;
 
-        // From here on, the tracker removes from this set each table that an event of the log affects.
+        // From here on, the tracker removes from this set each table that an event of the log
+        // affects.
         self.tracker.unchanged = tables.iter().map(|table| table.name.clone()).collect();
-        // The queries must see all that was read from the log before them. `catch_up` then reads all that
-        // they may have seen in addition.
+        // The queries must see all that was read from the log before them. `catch_up` then reads
+        // all that they may have seen in addition.
         self.await_visibility().await?;
         let results = self.query_group(&tables).await?;
         self.catch_up().await?;
 
-        // The queue keeps its order, so no table overtakes one that is read alone.
+        // Only the tables before the first unusable one are delivered, so that none overtakes a
+        // table that is read alone. The usable ones after it stay in the queue.
         let mut usable_tables = results.len();
         for (index, (table, rows)) in tables.iter_mut().zip(results).enumerate() {
             match rows {
@@ -96,7 +100,8 @@ impl MySqlSource {
         Ok(tables)
     }
 
-    /// Returns the rows of the leading tables, with `None` for one that is large or whose query has failed.
+    /// Returns the rows of the leading tables, with `None` for one that is large or whose query has
+    /// failed.
     async fn query_group(&mut self, tables: &[SmallTable]) -> Result<Vec<Option<Vec<Bytes>>>> {
         let Self { cx, tracker, .. } = self;
         let mut rows = GroupRows::new(tables.len(), cx.shared().chunk_rows);
@@ -128,7 +133,8 @@ impl MySqlSource {
             && definition == Some(&table.layout.definition)
     }
 
-    /// Returns the table that has the last row of the whole initial snapshot, if it is among `tables`.
+    /// Returns the table that has the last row of the whole initial snapshot, if it is among
+    /// `tables`.
     async fn table_with_last_row<'a>(
         &mut self,
         tables: &'a [SmallTable],
@@ -148,15 +154,18 @@ impl MySqlSource {
     async fn write_group(&mut self, tables: &[SmallTable]) -> Result<()> {
         let last_of_snapshot = self.table_with_last_row(tables).await?;
 
-        // Only in a trail can a restart find out how far each of several tables was written.
+        // Tables share a checkpoint only if the source encodes them into one trail itself
+        // (`RecordPath::Direct`, which is unrelated to a direct copy). Only there can a restart
+        // find out how far each of them was written.
         let settings = self.cx.shared();
-        let is_recoverable = !settings.is_per_table && settings.options.path == RecordPath::Direct;
-        let tables_per_checkpoint = if is_recoverable { tables.len().max(1) } else { 1 };
+        let shares_checkpoint =
+            !settings.is_per_table && settings.options.path == RecordPath::Direct;
+        let tables_per_checkpoint = if shares_checkpoint { tables.len().max(1) } else { 1 };
         for tables in tables.chunks(tables_per_checkpoint) {
             self.write_tables(tables, last_of_snapshot).await?;
-            // The state has another topic, and could overtake the rows. A new sink that finds a
-            // complete table without its marks in the trail requests the table again.
-            if is_recoverable {
+            // The state has another topic, and must not overtake the rows. A new sink that found a
+            // complete table without its begin and end marks in the trail would request it again.
+            if shares_checkpoint {
                 self.cx.checkpoint_records().await?;
             }
             self.cx.save_state();
@@ -168,7 +177,8 @@ impl MySqlSource {
     /// Stores the intents of all `tables` with one checkpoint, and then writes their rows. The
     /// caller must save the state, in which the tables are now complete.
     ///
-    /// An intent has the position of a table's rows. It tells a restart that they may be partly written.
+    /// An intent has the position of a table's rows. It tells a restart that they may be partly
+    /// written.
     async fn write_tables(
         &mut self,
         tables: &[SmallTable],
@@ -186,7 +196,8 @@ impl MySqlSource {
 
         let mut intent_positions = Vec::new();
         for output in &outputs {
-            // The rows take the trail instead of a direct copy, and all later changes are delivered.
+            // The rows take the trail instead of a direct copy, and all later changes are
+            // delivered.
             cx.jobs.change_job(&output.name, |job| job.cursor.direct = None);
             intent_positions.push(note_intent(cx, location, output, Reach::All));
         }

@@ -38,6 +38,7 @@ impl Catalog {
         self.end().await?;
 
         let mut footprints = HashMap::new();
+        // A failed query, as after a lock timeout, only means that each table is read alone.
         for row in rows.unwrap_or_default() {
             let [heap_bytes, toast_bytes, indexes] =
                 [1_usize, 2, 3].map(|at| row.get::<_, i64>(at).unsigned_abs());

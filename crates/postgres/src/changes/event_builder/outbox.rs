@@ -4,6 +4,9 @@
 //! `pending`, until it knows whether that is the transaction's last one. A restart resumes at
 //! `delivery.at`, which has two parts: the *floor*, before which all transactions are delivered,
 //! and the delivered part of an unfinished transaction.
+//!
+//! A record has two positions. Its [`Origin`] identifies it for consumers, which drop duplicates by
+//! it. Its `position` is where the source resumes once the record is stored.
 
 use bytes::Bytes;
 use highwater_cdc::Origin;
@@ -28,7 +31,8 @@ impl EventBuilder {
         (prefix, content): (&str, &[u8]),
         out: &mut Vec<SourceItem>,
     ) -> Result<(), ConnectorError> {
-        // Every prefix counts, so that a message keeps its identity when the list of prefixes changes.
+        // A message's number is part of its identity. Messages with other prefixes are numbered
+        // too, so that the identity survives a change of the list of prefixes.
         if is_transactional && let Some(open) = &mut self.open {
             open.messages = open.messages.saturating_add(1);
         }
@@ -55,13 +59,16 @@ impl EventBuilder {
         }
 
         if !is_transactional {
-            // From this position the server does not send the message again.
+            // The message is complete by itself, so its record moves the floor past it. From there
+            // the server does not send it again.
             self.reached(lsn)?;
             let at = self.delivery.at;
             let (_, unfinished_transaction) = at;
+            // A task may stop at a boundary, but not while a partly delivered transaction remains.
             let boundary = unfinished_transaction.is_none();
             let position = self.delivery.tracker.position(at);
             out.push(SourceItem::Record(SourceRecord { position, boundary, ..record }));
+            // `yielded` is the position of the last record that the task has received.
             self.yielded = Some(at);
         } else if let Some(open) = &mut self.open {
             open.has_records = true;
@@ -70,25 +77,30 @@ impl EventBuilder {
         Ok(())
     }
 
-    /// Returns the record of a message in the open transaction, unless it was delivered before a restart.
+    /// Returns the record of a message in the open transaction, unless it was delivered before a
+    /// restart.
     ///
-    /// The record precedes the change that is held back, because only the transaction's last record may
-    /// move the position past the commit. A restart can therefore repeat it, with the same identity.
+    /// The record precedes the change that is held back, because only the transaction's last record
+    /// may move the position past the commit. A restart can therefore repeat it, with the same
+    /// identity.
     fn transactional_record(
         &mut self,
         message: &TrailMessage<'_>,
         lsn: Lsn,
     ) -> Result<Option<SourceRecord>, ConnectorError> {
         let Some(open) = self.open.as_ref() else { return Ok(None) };
-        // A resumed transaction skips the changes that were delivered, and the messages among them.
+        // `index` counts the transaction's changes so far, of which the first `skip` were delivered
+        // before a restart. So were the messages among them.
         if open.index < open.skip {
             return Ok(None);
         }
 
-        // The position covers the changes before the one that is held back, which is not in the trail yet.
+        // The position covers the changes before the one that is held back, which is not in the
+        // trail yet.
         let (floor, delivered_part) = self.delivery.at;
-        let held = self.pending.as_ref().and_then(|last| last.hw.as_ref());
-        let before_held = held.map_or(delivered_part, |hw| partial(open.commit_lsn, hw.index));
+        let held_header = self.pending.as_ref().and_then(|last| last.hw.as_ref());
+        let before_held =
+            held_header.map_or(delivered_part, |hw| partial(open.commit_lsn, hw.index));
         let position = self.delivery.tracker.position((floor, before_held));
 
         let origin = Origin {
@@ -105,8 +117,8 @@ impl EventBuilder {
         self.delivery.output.outbox_message(message, origin, open.messages, source, &position)
     }
 
-    /// Returns the record of a message outside a transaction, unless it was delivered before a restart.
-    /// It is no event, but its destination must be able to report it.
+    /// Returns the record of a message outside a transaction, unless it was delivered before a
+    /// restart. It is no event, but its destination must be able to report it.
     fn non_transactional_record(
         &mut self,
         message: &TrailMessage<'_>,
