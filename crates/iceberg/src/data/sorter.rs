@@ -1,5 +1,5 @@
-//! Sorts more rows than the memory holds. Each full buffer is spilled as a sorted run, and one merge
-//! of all runs then returns the rows in order.
+//! Sorts more rows than the memory holds. Each full buffer is spilled as a sorted run, and one
+//! merge of all runs then returns the rows in order.
 
 use std::ops::Range;
 use std::path::Path;
@@ -14,9 +14,8 @@ use crate::error::Result;
 
 /// The number of runs that one merge reads at once.
 const MAX_RUNS: usize = 1024;
-/// All spills together take at most one of this many parts of the free space, because the log shares
-/// their disk.
-const FREE_SPACE_PARTS: u64 = 4;
+/// All spills together take at most a quarter of the free space, because the log shares their disk.
+const FREE_SPACE_DIVISOR: u64 = 4;
 
 /// The size of the spills of all tables and sinks. With a limit for each, many could fill the disk.
 static ALL_SPILLED_BYTES: AtomicU64 = AtomicU64::new(0);
@@ -52,7 +51,8 @@ impl Sorter {
         self.records.push(Record { key: key_start..row_start, row: row_start..self.buffer.len() });
     }
 
-    /// Returns false if the buffer would exceed a limit of the spills, so that the rows must be drained.
+    /// Returns false if the buffer would exceed a limit of the spills, so that the rows must be
+    /// drained.
     pub(crate) fn may_spill(&self, folder: &Path) -> bool {
         let runs = self.spill.as_ref().map_or(0, Spill::run_count);
         let disk = rustix::fs::statvfs(folder);
@@ -61,7 +61,8 @@ impl Sorter {
         is_within_limits(runs, spill_bytes, free_bytes)
     }
 
-    /// Moves the buffered rows to a temporary file in `folder`.
+    /// Moves the buffered rows to a temporary file in `folder`. A failure loses all rows, so the
+    /// caller must not continue with this sorter.
     pub(crate) fn spill(&mut self, folder: &Path) -> Result<()> {
         let mut spill = match self.spill.take() {
             Some(spill) => spill,
@@ -84,7 +85,8 @@ impl Sorter {
         (buffer.into(), records)
     }
 
-    /// Calls `visit` with each key and its row, in the order of the keys.
+    /// Calls `visit` with each key and its row, in the order of the keys. `memory_bytes` is the
+    /// budget for the read buffers of a merge.
     pub(crate) fn drain(
         mut self,
         memory_bytes: usize,
@@ -104,7 +106,7 @@ impl Sorter {
 }
 
 const fn is_within_limits(runs: usize, spill_bytes: u64, free_bytes: u64) -> bool {
-    runs < MAX_RUNS && spill_bytes <= free_bytes / FREE_SPACE_PARTS
+    runs < MAX_RUNS && spill_bytes <= free_bytes / FREE_SPACE_DIVISOR
 }
 
 fn unpack(packed: Bytes) -> Result<Row> {

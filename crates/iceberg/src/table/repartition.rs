@@ -16,8 +16,8 @@ impl TableWriter {
         Ok(self.contents.default_spec(self.metadata())?.fields)
     }
 
-    /// Adds the placeholders to the table's next schema. Returns the spec that the schema needs, if a
-    /// partition column is replaced.
+    /// Adds the placeholders to the table's next schema. Returns the spec that the schema needs, if
+    /// a partition column is replaced.
     pub(crate) fn plan_spec(
         &self,
         schema: &mut Schema,
@@ -28,14 +28,15 @@ impl TableWriter {
         // A replaced field can become a placeholder only with a new spec, whose rewrite empties it.
         placeholders.retain(|it| spec.is_some() || !successors.contains_key(&it.id));
         placeholders.retain(|it| schema.field(it.id).is_none());
-        // If a column has the placeholder's name, the placeholder is omitted. `unfit_partition` then
-        // reports a present partition field that has lost its source.
+        // If a column has the placeholder's name, the placeholder is omitted. `unfit_partition`
+        // then reports a present partition field that has lost its source.
         placeholders.retain(|it| schema.field_named(&it.name).is_none());
         schema.fields.extend(placeholders);
         Ok(spec)
     }
 
-    /// Returns a partition field that would make the table unreadable with `schema` and `spec`.
+    /// Returns a partition field that would make the table unreadable with `schema` and `spec`,
+    /// which is the result of [`Self::plan_spec`]. The field has its present name, for a message.
     pub(crate) fn unfit_partition(
         &self,
         schema: &Schema,
@@ -53,11 +54,14 @@ impl TableWriter {
             }
         }
 
-        // The earlier specs must stay valid too. Only the commit of a spec renames their fields.
+        // The earlier specs must stay valid too. An identity field has its column's name, which now
+        // belongs to the successor. Only the commit of a spec can rename such a field, and a REST
+        // catalog cannot do that at all.
         let may_rename = self.catalog.renames_partition_fields()
             && (spec.is_some() || self.contents.new_spec.is_some());
         for mut field in self.metadata().all_partition_fields() {
             let source = schema.field(field.source_id);
+            // A present field that lacks even a placeholder as its source.
             if source.is_none() && present.contains(&field) {
                 return Ok(Some(field));
             }
@@ -71,8 +75,11 @@ impl TableWriter {
         Ok(None)
     }
 
-    /// Works like [`Self::alter`], and moves every row to its partition under `spec`. No file of an
-    /// earlier spec remains, so later deletes never cross specs, and placeholders keep no value.
+    /// Changes the schema and the key like [`Self::alter`], and moves every row to its partition
+    /// under `spec`. `conversions` fill the successors from the old fields.
+    ///
+    /// No file of an earlier spec remains, so later deletes never cross specs, and placeholders
+    /// keep no value.
     pub(crate) fn repartition(
         &mut self,
         schema: Schema,
@@ -82,6 +89,7 @@ impl TableWriter {
     ) -> Result<()> {
         self.flush()?;
         self.contents.new_spec = Some(spec);
+        // The conversions wait for the rewrite below, so that the table is rewritten only once.
         self.alter(schema, key, &[])?;
 
         // The rewrite also sets every placeholder to NULL.
@@ -92,6 +100,7 @@ impl TableWriter {
                 convert: Box::new(|_| Value::Null),
             },
         ));
+        // The commit must also delete the rows that another writer has moved to new files.
         self.moved_rows = MovedRows::All;
         let ids = self.contents.files.ids();
         self.contents.rearrange(&ids, &conversions).map_err(|error| self.classify_error(error))?;
