@@ -1,8 +1,9 @@
-//! Encodes the changes of topics that are a log, as with `mode: events`, in Debezium's envelope or as
-//! plain rows (the format `row`).
+//! Encodes the changes of topics that are a log, as with `mode: events`, in Debezium's envelope or
+//! as plain rows (the format `row`).
 //!
-//! An update that enters or leaves a `where` has a header that names this *transition*, and lacks the row
-//! that fails the condition. Consumers of events must see an update:
+//! A `where` is a destination's row filter. An update that enters or leaves it has a header that
+//! names this *transition*, and lacks the row that fails the condition. Consumers of events must
+//! see an update:
 //!
 //! | The update has | It arrives here as | Its `u` comes from |
 //! |---|---|---|
@@ -25,6 +26,7 @@ use super::{EncodeResult, RowChange, TopicEncoder, TopicLayout, unfit};
 const OPERATION_HEADER: &str = "hw.op";
 const UPDATE: &str = "u";
 
+/// Returns Debezium's letter for an operation.
 pub(super) const fn letter_of(op: &Op<'_, &[Cell<'_>]>) -> &'static str {
     match op {
         Op::Create(_) => "c",
@@ -35,13 +37,16 @@ pub(super) const fn letter_of(op: &Op<'_, &[Cell<'_>]>) -> &'static str {
     }
 }
 
-/// Makes a JSON envelope an update, and names the transition after its operation.
+/// Sets the `op` of a JSON envelope to `u`, and adds the transition as the next member. Returns
+/// `None` if the envelope has no `op`.
 fn as_update(envelope: &[u8], transition: Option<FilterTransition>) -> Option<Bytes> {
     const MEMBER: &[u8] = br#""op":""#;
 
-    // A column may be named `op` too. The envelope's member is the last one, because it follows the rows.
+    // A column may be named `op` too. The envelope's member is the last one, because it follows the
+    // rows.
     let letter = memchr::memmem::rfind(envelope, MEMBER)? + MEMBER.len();
-    // The field closes the letter's string, and reuses its closing quote: `"op":"u","filter":"left"`.
+    // The field closes the letter's string, and reuses its closing quote:
+    // `"op":"u","filter":"left"`.
     let field = transition.map(|it| format!(r#"","{}":"{}"#, FilterTransition::FIELD, it.name()));
     let field = field.unwrap_or_default();
     let parts =
@@ -50,8 +55,8 @@ fn as_update(envelope: &[u8], transition: Option<FilterTransition>) -> Option<By
 }
 
 impl TopicEncoder {
-    /// Appends the records of an event that keeps its key. `change` is a delete if an update leaves a `where`.
-    /// The earlier elements of `records` stay as they are.
+    /// Appends the records of an event that keeps its key. `change` is a delete if an update leaves
+    /// a `where`. The earlier elements of `records` stay as they are.
     pub(super) async fn append_event(
         &mut self,
         layout: &TopicLayout,
@@ -64,6 +69,7 @@ impl TopicEncoder {
         let is_envelope = self.format.modes.is_some();
         let first = records.len();
         match change.op {
+            // A plain row cannot express a truncate, so the record has only the header.
             Op::Truncate if !is_envelope => records.push(self.record(layout, None, None)),
             // The row still exists, so no tombstone follows.
             Op::Delete(old) if is_envelope && transition.is_some() => {
@@ -80,8 +86,9 @@ impl TopicEncoder {
             return Ok(());
         };
 
-        // Each record gets the transition. A JSON envelope also gets the operation `u`, which Avro's has by now.
-        // A value with a schema must have only Debezium's fields, so only the header has its transition.
+        // Each record gets the transition. A JSON envelope also gets the operation `u`, which
+        // Avro's has by now. A value with a schema must have only Debezium's fields, so only the
+        // header has its transition.
         let in_value = (!layout.content.has_value_schema).then_some(transition);
         for record in &mut *appended {
             if is_envelope && self.avro_values.is_none() {
@@ -95,7 +102,8 @@ impl TopicEncoder {
         Ok(())
     }
 
-    /// Adds the operation to the events of the format `row`, whose values do not show it.
+    /// Adds the header [`OPERATION_HEADER`] to the events of the format `row`, whose values do not
+    /// show the operation. Does nothing for any other topic or format.
     pub(super) fn state_operation(&self, records: &mut [OutgoingRecord], letter: &'static str) {
         if self.settings.is_log() && self.format.modes.is_none() {
             for record in records {

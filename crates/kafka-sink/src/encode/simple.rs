@@ -1,5 +1,5 @@
-//! Encodes the records of the format `simple`. Their keys are those of the format `row`, whose bytes stay
-//! the same when a key column is widened.
+//! Encodes the records of the format `simple`. Their keys are those of the format `row`, whose
+//! bytes stay the same when a key column is widened.
 
 use highwater_cdc::Cell;
 use highwater_cdc::decode::{ChangeEvent, Operation};
@@ -11,15 +11,17 @@ use highwater_kafka::OutgoingRecord;
 use super::layout::TrailRow;
 use super::{ChangedRows, EncodeResult, ID_HEADER, TopicEncoder, TopicLayout};
 
-/// Returns the id by which consumers drop duplicates. `part` numbers the events of one change from 0.
+/// Returns the id by which consumers drop duplicates. `part` is the event's index in its change.
 fn id_of(record: &LogRecord, event: &ChangeEvent<'_>, part: u32) -> String {
     let id =
         if part == 0 { event.id.clone() } else { Hw { part, ..event.hw.clone() }.record_id_text() };
-    // A change from the source's log has a unique position. Only a snapshot's row has neither field.
+    // A change from the source's log has a unique position. It has a `lane` (an ordered stream of
+    // that log) or `repeats_from_us`. A snapshot's row has neither.
     if event.hw.lane.is_some() || event.hw.repeats_from_us.is_some() {
         return id;
     }
-    // A restarted snapshot can give one position to two rows, so the trail's offset tells them apart.
+    // A restarted snapshot can give one position to two rows, so the trail's offset tells them
+    // apart.
     format!("{id}:{}", record.offset)
 }
 
@@ -30,7 +32,8 @@ fn parts<'r, 'a>(
     splits_key_changes: bool,
 ) -> Vec<(Operation, Option<&'r TrailRow<'a>>)> {
     if rows.is_key_changed && splits_key_changes {
-        // In a copy, a key change is a delete and an insert, so that compaction removes the old key.
+        // In a copy, a key change is a delete and an insert, so that compaction removes the old
+        // key.
         vec![(Operation::Delete, rows.before.as_ref()), (Operation::Insert, rows.after.as_ref())]
     } else {
         vec![(operation, rows.after.as_ref().or(rows.before.as_ref()))]
@@ -73,6 +76,7 @@ impl TopicEncoder {
             outgoing.headers.push((ID_HEADER.into(), id.into()));
             records.push(outgoing);
 
+            // In a copy, a tombstone lets compaction remove the deleted key.
             let has_tombstones = !is_events && self.settings.records.has_tombstones;
             if operation == Operation::Delete && key.is_some() && has_tombstones {
                 records.push(self.record(layout, key, None));

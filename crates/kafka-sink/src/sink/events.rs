@@ -1,8 +1,8 @@
 //! Selects the records of `mode: events`, and reports the changes that never reach their topics.
 //!
-//! In this mode a topic gets the application's changes, and no snapshot repairs it. The only snapshot
-//! rows that it can get are the *first rows*: a table's rows at the destination's start. So a *gap*, a
-//! record which reports that the source has missed changes, becomes a warning.
+//! In this mode a topic gets the application's changes, and no snapshot repairs it. The only
+//! snapshot rows that it can get are the *first rows*: a table's rows at the destination's start.
+//! So a *gap*, a record which reports that the source has missed changes, becomes a warning.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,15 +25,18 @@ use crate::state::StateKey;
 
 const UNLOGGED_CASCADE: &str = "MYSQL_CASCADE_NOT_LOGGED";
 
-/// The time for which the sink's checkpoint keeps the warnings. The worker stores them permanently, but
-/// only after the sink has committed their records. The checkpoint covers a crash between the two.
+/// The time for which the sink's checkpoint keeps the warnings. The worker stores them permanently,
+/// but only after the sink has committed their records. The checkpoint covers a crash between the
+/// two.
 const HANDOVER_TIME: Duration = Duration::from_hours(1);
 
 /// The state that only a destination of events has.
 pub(super) struct EventState {
+    /// The warnings about changes that consumers have missed.
     pub(super) missed: MissedChanges,
     /// The time of the task's start, or of its latest warning.
     warned_at: Instant,
+    /// The tables whose first rows have begun or ended. It decides which snapshot rows are sent.
     first_rows: FirstRows,
     /// The entries of `first_rows` that the state topic has.
     stored_first_rows: BTreeSet<String>,
@@ -105,7 +108,8 @@ impl EventState {
 }
 
 impl Publisher {
-    /// Returns false for a record that `mode: events` leaves out, and reports it if it is a gap.
+    /// Returns false for a record that `mode: events` leaves out, and warns if the record is a gap.
+    /// In any other mode, all records are admitted.
     pub(super) fn admits_event(&mut self, record: &LogRecord, event: &ChangeEvent<'_>) -> bool {
         let Some(events) = &mut self.events else { return true };
         let is_first_row =
@@ -113,11 +117,13 @@ impl Publisher {
         let is_wanted = is_first_row || is_event(record, event);
 
         match TableEvent::of(event) {
-            // This gap only reports that existing rows have a new column's default, which is no event.
+            // This gap only reports that existing rows have a new column's default, which is no
+            // event.
             TableEvent::Gap(Gap::MissingDefault) => false,
             TableEvent::Gap(_) => {
                 let settings = &self.topics.settings;
-                // With an outbox, a gap that cannot have affected this destination has no name.
+                // The name under which the warning appears. `None` if the gap cannot have affected
+                // this destination, which only an outbox can rule out.
                 let name = match &settings.outbox {
                     Some(outbox) => outbox.gap_name(event, settings.selection.lists_tables()),
                     None => Some(event.qualified_table().unwrap_or("a table")),
@@ -139,8 +145,9 @@ impl Publisher {
         }
     }
 
-    /// Applies a record that has no row to send: a truncate, a gap, a snapshot mark, a schema change,
-    /// or a change without a table description (`layout`). Unlike in a copy, no key is removed.
+    /// Applies a record that has no row to send: a truncate, a gap, a snapshot mark, a schema
+    /// change, or a change without a table description (`layout`). Unlike in a copy, no key is
+    /// removed.
     pub(super) async fn apply_event_mark(
         &mut self,
         record: &LogRecord,
@@ -173,6 +180,8 @@ impl Publisher {
             return self.send_change(record, event, &layout).await;
         }
 
+        // A gap has no key either. A table's former name must not write to the renamed table's
+        // topic.
         if matches!(kind, TableEvent::Gap(_)) {
             let is_sent = !layout.content.is_dropped
                 && !self.topics.is_former_name(&layout)
@@ -181,16 +190,16 @@ impl Publisher {
         }
 
         // A snapshot's start creates the topic. Other records only reopen a topic that exists.
-        let is_read = kind == TableEvent::SnapshotBegin && !layout.content.is_dropped;
+        let creates_topic = kind == TableEvent::SnapshotBegin && !layout.content.is_dropped;
         let has_topic = self.topics.states().contains_key(&*layout.topic);
-        if (is_read || has_topic) && !self.topics.is_former_name(&layout) {
+        if (creates_topic || has_topic) && !self.topics.is_former_name(&layout) {
             self.open(&layout).await?;
         }
         Ok(())
     }
 
-    /// Notes that the topic of `table` lacks the effect of a change. Without `table`, any topic may.
-    /// A copy records a defect of the topic, and a destination of events warns.
+    /// Notes that the topic of `table` lacks the effect of a change. Without `table`, any topic
+    /// may. A copy records a defect of the topic, and a destination of events warns.
     pub(super) fn note_loss(&mut self, record: &LogRecord, table: Option<&str>, defect: Defect) {
         match &mut self.events {
             None => self.topics.note_defect(table, defect),

@@ -1,10 +1,12 @@
-//! Stops only the table whose row its compacted topic rejects, and resumes it when the cause is gone.
+//! Stops only the table whose row its compacted topic rejects, and resumes it when the cause is
+//! gone.
 //!
-//! A *stopped* table's changes are dropped. The topic's state stores that it needs a *catch-up*: a new
-//! read of the table, whose end also removes the keys that were deleted meanwhile. The cause is kept
-//! only in memory, so a new task requests that read at once.
+//! A *stopped* table's changes are dropped. The topic's state stores that it needs a *catch-up*: a
+//! new read of the table, whose end also removes the keys that were deleted meanwhile. The cause is
+//! kept only in memory, so a new task requests that read at once.
 //!
-//! If no catch-up is possible, the table is *held* instead (see `holds`): its changes wait in the trail.
+//! If no catch-up is possible, the table is *held* instead (see `holds`): its changes wait in the
+//! trail.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,7 +36,7 @@ pub(super) enum EncodeFailure {
     Other(ConnectorError),
 }
 
-/// The reason why a table's rows are left out.
+/// The reason why a table is stopped, and the change with which `probe_stops` tests that reason.
 #[derive(Clone)]
 pub(super) struct TableStop {
     /// The error and its remedy.
@@ -45,8 +47,8 @@ pub(super) struct TableStop {
     layout: Arc<TopicLayout>,
 }
 
-/// Returns false if the source does not answer, or would ignore the request for a catch-up, as when it
-/// skips deletes.
+/// Returns false if the source does not answer, or would ignore the request for a catch-up, as when
+/// it skips deletes.
 async fn can_read_again(context: &dyn SinkContext, trail: &str) -> bool {
     let answer = timeout(SOURCE_TIMEOUT, context.source_barrier(trail)).await;
     matches!(answer, Ok(Ok(Some(barrier))) if barrier.replaces_rows)
@@ -59,8 +61,8 @@ pub(super) fn decode_again<'a>(record: &'a LogRecord, hw: &Hw) -> Option<ChangeE
 }
 
 impl Publisher {
-    /// Returns true if the change's table is stopped. Keeps a later change of the rejected row, which
-    /// may have corrected it.
+    /// Returns true if the change's table is stopped. Keeps a later change of the rejected row,
+    /// which may have corrected it.
     pub(super) fn leaves_out(
         &mut self,
         record: &LogRecord,
@@ -76,7 +78,8 @@ impl Publisher {
         true
     }
 
-    /// Returns true if a read can replace the changes that a stop would leave out.
+    /// Returns true if a catch-up can replace the changes that a stop would drop. The topic must be
+    /// a compacted copy, whose consumers need only the last record of each key.
     fn can_catch_up(&self, topic: &OpenTopic) -> bool {
         let rebuilds = rebuilds_of(&self.reporter);
         let state = self.topics.states().get(&topic.remote.name);
@@ -85,14 +88,15 @@ impl Publisher {
             && topic.remote.keeps_only_latest()
             && state.is_some_and(TopicState::can_stop_alone)
             && rebuilds.pipeline().is_some()
-            // A requested rebuild applies new masks and filters. A stop would let it finish without rows.
+            // A requested rebuild applies new masks and filters. A stop would let it finish without
+            // rows.
             && !rebuilds.is_requested(&topic.layout.content.table)
     }
 
     /// Stops the table of a rejected change, unless `errors.tolerance` skips the change.
     ///
-    /// Without a catch-up, a bad row returns its error, and the caller decides whether to hold the table.
-    /// Another failure holds the table here, if a table may stop alone.
+    /// Without a catch-up, a bad row returns its error, and the caller decides whether to hold the
+    /// table. Another failure holds the table here, if a table may stop alone.
     pub(super) async fn stop_table(
         &mut self,
         record: &LogRecord,
@@ -101,6 +105,8 @@ impl Publisher {
         failure: EncodeFailure,
     ) -> Result<()> {
         let can_catch_up = self.can_catch_up(topic);
+        // Each arm either settles the change and returns, or yields the text for the stop's warning
+        // and the error that applies if the source cannot read the table again.
         let (cause, error) = match failure {
             EncodeFailure::Row { what, remedy } => {
                 let cause = format!("{what}; correct the row in the source, or {remedy}");
@@ -130,8 +136,8 @@ impl Publisher {
             {
                 return Err(error);
             }
-            // An outage fails the task, which retries. Once records were sent, that retry would repeat
-            // them, so the table is held instead.
+            // An outage fails the task, which retries. Once records were sent, that retry would
+            // repeat them, so the table is held instead.
             EncodeFailure::Other(error) if !self.transaction.has_sent() => return Err(error),
             EncodeFailure::Schema(error) | EncodeFailure::Other(error) => {
                 self.hold(record, hw, &topic.layout, error);
@@ -139,10 +145,12 @@ impl Publisher {
             }
         };
 
-        // Ask the source only at the first stop. It would not answer again before the catch-up has ended.
+        // Ask the source only at the first stop. It would not answer again before the catch-up has
+        // ended.
         let was_stopped =
             self.topics.states().get(&topic.remote.name).is_some_and(|it| it.needs_catch_up);
         if !was_stopped && !can_read_again(&*self.context, &self.trail.topic).await {
+            // As above: the caller decides about a bad row, and any other failure is held here.
             if error.kind == ErrorKind::Data {
                 return Err(error);
             }
@@ -157,7 +165,8 @@ impl Publisher {
         Ok(())
     }
 
-    /// Lets the rows of a stopped table pass again. Its topic is reopened, because the limit may be new.
+    /// Lets the rows of a stopped table pass again. Its topic is reopened, because the limit may be
+    /// new.
     pub(super) fn resume(&mut self, topic: &str) {
         if self.stops.remove(topic).is_some() {
             self.topics.open.remove(topic);
@@ -175,7 +184,10 @@ impl Publisher {
         Ok(())
     }
 
-    /// Returns true if a read would still fail at the rejected row. Sends nothing.
+    /// Returns true if a catch-up would still fail at the rejected row. Sends nothing.
+    ///
+    /// Returns false if the topic is gone or the row was deleted, because the cause is then gone
+    /// too.
     async fn is_rejected(&mut self, stop: &TableStop) -> Result<bool> {
         let TableStop { record, hw, layout, .. } = stop;
         let Some(remote) = self.topics.cluster.describe(&layout.topic).await? else {
