@@ -35,7 +35,9 @@ pub(super) async fn first_response<R: Request>(
         match timeout(HEAD_START, attempts.next()).await {
             Ok(Some(Ok(response))) => return Ok(response),
             Ok(Some(Err(error))) if !is_denied => last_error = error,
+            // Every attempt has failed, and no further broker may be asked.
             Ok(None) => return Err(last_error),
+            // A later failure must not hide a denial. Otherwise the head start has passed.
             Ok(Some(Err(_))) | Err(_) => {}
         }
     }

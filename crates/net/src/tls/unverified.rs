@@ -2,6 +2,9 @@
 //!
 //! The server must still sign the handshake with the certificate's key. Otherwise a man in the
 //! middle could present the real server's certificate, and so defeat channel binding.
+//!
+//! `ring`, the provider of `rustls`, checks most signatures. The *extra* algorithms are those that
+//! it lacks, such as P-521 and short RSA keys; `aws-lc-rs` checks them.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -110,7 +113,7 @@ fn verify_extra(
             let key = UnparsedPublicKey::new(algorithm, &key.subject_public_key.data);
             Some(signature_result(key.verify(message, signed.signature()).is_ok()))
         }
-        // `ring` would report an invalid signature.
+        // `ring` would report an invalid signature, which hides the real cause.
         None if kind == KeyKind::ShortRsa => {
             Some(Err(CertificateError::Other(OtherError(Arc::new(ShortRsaKey))).into()))
         }
@@ -162,7 +165,9 @@ impl ServerCertVerifier for AnyCertificate {
             return result;
         }
 
-        // `rustls` has a function for a bare key only in TLS 1.3.
+        // `rustls` can verify with a bare key only in TLS 1.3, so its steps are repeated here. A
+        // scheme maps to several algorithms. The one that fits is the one whose key type, encoded
+        // with these bits, gives the certificate's key.
         let bits = &key.subject_public_key.data;
         let of_scheme = self.algorithms.mapping.iter().filter(|(it, _)| *it == signed.scheme);
         let is_valid = of_scheme
