@@ -1,5 +1,10 @@
 //! Decides in which columns a NULL in the redo may stand for a default, and remembers what queries
 //! have shown about them.
+//!
+//! A row from before `ADD ... DEFAULT` *stores* NULL, which is what the redo has, but a query
+//! *shows* the default. The *guard column* is the hidden column whose bits tell which added
+//! nullable columns a row stores. So rows with equal guard values show the same value for a stored
+//! NULL.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -23,21 +28,24 @@ pub(super) enum Doubt {
     RequiredLater,
     /// The column is nullable, and each row may show either NULL or the default.
     EachRow,
-    /// The column is nullable and has a default, but its table has no guard column. It may have been
-    /// added as NOT NULL. Oracle then shows `NVL(column, default)` for all rows (Ilmar Kerm, "12c
-    /// metadata only default values for NULL columns"), so one row that shows NULL ends the doubt.
+    /// The column is nullable and has a default, but its table has no guard column. It may have
+    /// been added as NOT NULL. Oracle then shows `NVL(column, default)` for all rows (Ilmar Kerm,
+    /// "12c metadata only default values for NULL columns"), so one row that shows NULL ends the
+    /// doubt.
     Unguarded,
 }
 
 /// The value of a row's guard column, as far as the redo shows it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Guard {
+    /// The row image does not list the guard column.
     Unknown,
     /// The row has never stored a guarded column.
     Null,
     Bits(String),
 }
 
+/// A column whose NULL in the redo may stand for a default.
 #[derive(Debug)]
 pub(super) struct DoubtfulColumn {
     pub(super) layout: ColumnLayout,
@@ -61,7 +69,8 @@ impl DoubtfulColumn {
         }
 
         if self.doubt == Doubt::Unguarded {
-            // No source says how such a column shows a NULL that is assigned to it.
+            // The row has shown a default. It is not documented whether an assigned NULL shows
+            // it too, so this row proves nothing about others.
             self.doubt = Doubt::EachRow;
         } else if let Some(guard) = self.shown_key(guard)
             && self.shown.len() < MAX_GUARD_VALUES
@@ -70,7 +79,8 @@ impl DoubtfulColumn {
         }
     }
 
-    /// Returns the key in `shown` for a row with this guard, or `None` if no other row proves its value.
+    /// Returns the key in `shown` for a row with this guard, or `None` if no other row proves its
+    /// value.
     fn shown_key<'a>(&self, guard: &'a Guard) -> Option<&'a Guard> {
         match self.doubt {
             Doubt::Required | Doubt::RequiredLater => Some(&Guard::Unknown),
@@ -84,7 +94,9 @@ impl DoubtfulColumn {
 #[derive(Debug)]
 pub(super) struct DoubtfulColumns {
     pub(super) columns: BTreeMap<String, DoubtfulColumn>,
+    /// The name of the table's guard column, if it is known.
     guard: Option<String>,
+    /// The time at which a query of the table last failed for lack of a privilege.
     refused_at: Option<Instant>,
 }
 
@@ -96,9 +108,10 @@ impl DoubtfulColumns {
         defaults: &ColumnDefaults,
         was_required: impl Fn(&str) -> bool,
     ) -> Self {
-        // After a rename or a drop that is still to be mined, a name may be another column's.
+        // After a rename or a drop that is still to be mined, a name may be another column's. So
+        // the names count only if the dictionary has all of them in the same order. Otherwise any
+        // column may be the one with a default.
         let mut present = defaults.columns.iter();
-        // True if the version's names appear in the dictionary in the same order.
         let has_same_names = columns.iter().all(|it| present.any(|name| *name == it.name));
 
         let mut doubtful = BTreeMap::new();
@@ -150,7 +163,8 @@ impl DoubtfulColumns {
         nulls.any(|at| column_before(&sql[..at]).is_some_and(|it| self.columns.contains_key(it)))
     }
 
-    /// Returns true if an INSERT may store a default's NULL, as when a row moves to another partition.
+    /// Returns true if an INSERT may store a default's NULL, as when a row moves to another
+    /// partition.
     pub(super) fn may_be_inserted(&self, sql: &str) -> bool {
         self.columns.values().any(|it| it.doubt == Doubt::Required)
             || self.guard.as_deref().is_some_and(|guard| sql.contains(guard))
@@ -166,6 +180,7 @@ impl DoubtfulColumns {
     }
 }
 
+/// Returns `None` if the column's NULL is taken as it is.
 fn doubt(column: &ColumnLayout, has_default: bool, may_differ_by_row: bool) -> Option<Doubt> {
     let form = Form::of(column);
     if form.is_large() || form == Form::Unread {

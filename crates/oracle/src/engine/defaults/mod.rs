@@ -1,11 +1,13 @@
 //! Supplies the column defaults that exist only in the data dictionary.
 //!
-//! `ALTER TABLE ... ADD ... DEFAULT` changes no row. A query shows the default for the older rows, but
-//! their redo has NULL (averemee-si/oracdc, issue 1). The dictionary's views show only the newest
-//! default, as an expression, so the value is read from the row as it was before the transaction.
+//! `ALTER TABLE ... ADD ... DEFAULT` changes no row. A query shows the default for the older rows,
+//! but their redo has NULL (averemee-si/oracdc, issue 1). The dictionary's views show only the
+//! newest default, as an expression, so the value is read from the row as it was before the
+//! transaction.
 //!
 //! A *guard column* is the hidden column whose bits tell which added nullable columns a row stores.
-//! A column is *doubtful* if its NULL in the redo may stand for a default.
+//! A column is *doubtful* if its NULL in the redo may stand for a default. An *old row* is one from
+//! before such a column was added.
 //!
 //! - `columns` decides which NULLs need proof, and remembers the values that were found.
 //! - `transaction` tracks the NULLs that the transaction has written itself.
@@ -58,6 +60,9 @@ impl DictionaryDefaults {
 
     /// Replaces each NULL of a change that stands for a default. A value that cannot be proven is
     /// omitted. Returns a cause if consumers then need a snapshot of the table.
+    ///
+    /// Runs for each change while its transaction is delivered, in order. `is_reinserted` is true
+    /// for an insert that was made from an update.
     pub(super) fn supply(
         &mut self,
         database: &mut impl Queries,
@@ -67,21 +72,25 @@ impl DictionaryDefaults {
         is_reinserted: bool,
         transaction: &mut TransactionNulls,
     ) -> Result<Option<String>, Stopped> {
+        // This precedes the early returns, because a change without NULL uses up the delete too.
         let deleted = transaction.take_deleted(change);
         if !change.sql.contains("NULL") {
             return Ok(None);
         }
 
         let key = (Arc::clone(&change.table), change.table_version);
+        // `None` until the dictionary was read for this version. Any column may be doubtful then.
         let known = self.tables.get(&key);
         let may_be_old =
             is_reinserted || deleted.is_some() || transaction.unpaired.contains(&change.table);
+        // A new row's NULLs are real, also when later changes of the transaction show them.
         if change.verb == Verb::Insert
             && !may_be_old
             && known.is_none_or(DoubtfulColumns::has_nullable)
         {
-            transaction.insert(change);
+            transaction.note_new_row(change);
         }
+        // A test of the text spares most changes the parsing.
         let is_doubtful = known.is_none_or(|table| match change.verb {
             Verb::Insert => may_be_old || table.may_be_inserted(&change.sql),
             Verb::Update | Verb::Delete => table.has_null_in(&change.sql),
@@ -159,6 +168,7 @@ impl ChangeNulls<'_> {
     /// SQL that cannot be parsed.
     fn resolved_sql(&mut self, database: &mut impl Queries) -> Result<Option<String>, Stopped> {
         let change = self.change;
+        // A write to a large object. Its SQL has only a WHERE clause.
         if change.image == Image::Locator {
             let Ok(block) = read_lob(&change.sql) else { return Ok(None) };
             let Some((column, mut row)) = block.column.zip(block.row) else { return Ok(None) };
@@ -192,12 +202,13 @@ impl ChangeNulls<'_> {
         self.version.key.columns.iter().any(|key| key == column)
     }
 
-    /// Returns true if a query finds the change's own row. Its key may belong to another row before
-    /// or after the transaction's other changes.
+    /// Returns true if a query is sure to find the change's own row. A ROWID ensures that. A key
+    /// does only in a transaction of one change, because other changes may pass it to another row.
     fn is_identified(&self) -> bool {
         at_row_id(self.change).is_some() || !self.transaction.has_several_changes
     }
 
+    /// Sets `old_key` and `new_key`, if the change has no ROWID.
     fn note_keys(&mut self, before: &Columns<'_>, after: &Columns<'_>) {
         // A query by any other key could scan the table.
         let is_indexed =
@@ -209,7 +220,7 @@ impl ChangeNulls<'_> {
     }
 
     /// Requests a snapshot, because consumers may not get the value of `column` otherwise.
-    fn lacks(&mut self, column: &str) {
+    fn request_snapshot(&mut self, column: &str) {
         let commit = self.transaction.commit;
         self.stale_cause = Some(unreadable_default(column, commit));
     }
@@ -222,10 +233,13 @@ fn doubtful_columns(
     warnings: &mut Warnings,
     version: &LayoutVersion,
 ) -> Result<DoubtfulColumns, Stopped> {
+    // `query` retries a transient error, and stops the task at any other. So any other error is
+    // returned in an inner result.
     let found = database.query(|session| match present_defaults(session, version) {
         Err(error) if !is_retried(&error) => Ok(Err(error)),
         found => found.map(Ok),
     })?;
+    // Without the dictionary, assume the worst: every column has a default, under a guard.
     let defaults =
         found.unwrap_or_else(|error| {
             warnings.ask_for_review("column defaults", &version.table, format!(

@@ -2,9 +2,13 @@
 //!
 //! The redo of a row that moves is a delete, followed by an insert. Any other insert stores all of
 //! its values, so its NULLs are real.
+//!
+//! An *old row* is one from before a column was added with a default. It stores NULL there, while a
+//! query shows the default. A *reinserted* row is an insert that the engine has made from an
+//! update. An inserted row can be queried only as of the commit.
 
 use super::columns::{Doubt, Guard};
-use super::reads::{Found, ReadTime};
+use super::reads::{QueriedRow, ReadTime};
 use super::transaction::DeletedRow;
 use super::{ChangeNulls, is_null, remove, replace};
 use crate::engine::Stopped;
@@ -17,8 +21,8 @@ use crate::{Change, ColumnLayout};
 const SEGMENT_CHARACTERS: usize = 6;
 
 impl ChangeNulls<'_> {
-    /// Replaces or removes the NULLs of an inserted `row` that may stand for a default. Returns true
-    /// if `row` has changed.
+    /// Replaces or removes the NULLs of an inserted `row` that may stand for a default. Returns
+    /// true if `row` has changed.
     pub(super) fn resolve_new_row(
         &mut self,
         database: &mut impl Queries,
@@ -29,11 +33,12 @@ impl ChangeNulls<'_> {
         let guard = self.table.guard_in(row);
         let may_have_moved = self.transaction.unpaired.contains(&change.table)
             || self.deleted.as_ref().is_some_and(|it| may_be_same_row(it, change, row, quoting));
-        // An old row is one from before the column was added. Only its NULL can hide a default.
+        // A guard column that is NULL proves an old row. Without one in the redo, any moved row may
+        // be old.
         let may_be_old =
             self.is_reinserted || guard == Guard::Null || guard == Guard::Unknown && may_have_moved;
         if !may_be_old && !may_have_moved {
-            self.transaction.insert(change);
+            self.transaction.note_new_row(change);
         }
 
         let mut has_changed = false;
@@ -46,13 +51,16 @@ impl ChangeNulls<'_> {
             // The update that became this insert may have cleared the column.
             self.transaction.knows_all_cleared &=
                 !(self.is_reinserted && column.layout.is_nullable);
+            // A NOT NULL column with a default can store NULL only in an old row.
             let may_be_default = match column.doubt {
                 Doubt::Required => true,
                 Doubt::RequiredLater => self.is_reinserted,
                 Doubt::EachRow | Doubt::Unguarded => may_be_old,
             };
+            if !may_be_default {
+                continue;
+            }
             match column.known(&guard) {
-                _ if !may_be_default => {}
                 Some(Literal::Null) => {}
                 Some(value) => {
                     replace(row, name, value);
@@ -75,11 +83,12 @@ impl ChangeNulls<'_> {
         Ok(has_changed)
     }
 
-    /// Resolves an inserted NULL with the row's state at the commit. Returns true if `row` has changed.
+    /// Resolves an inserted NULL with the row's state at the commit. Returns true if `row` has
+    /// changed.
     fn use_later_value(
         &mut self,
         column: &ColumnLayout,
-        found: &Found,
+        found: &QueriedRow,
         may_be_old: bool,
         row: &mut Columns<'_>,
     ) -> bool {
@@ -87,25 +96,30 @@ impl ChangeNulls<'_> {
         let default = self.table.columns.get(name).and_then(|it| it.default.as_ref());
         match found.value(column) {
             Some(Literal::Null) => return false,
+            // The value is taken for the default, unless it differs from one that is known.
             Some(value) if self.is_reinserted || default.is_none_or(|it| *it == value) => {
                 replace(row, name, &value);
                 return true;
             }
+            // The row was not read, but a default is unlikely, so the NULL stays.
             None if !may_be_old || self.doubt(name) == Some(Doubt::RequiredLater) => return false,
             // A later change has set the column or removed the row, unless the query has failed.
             _ => {}
         }
 
-        // A change without a key column could not be delivered at all.
-        let keeps_null = column.is_nullable && self.is_key(name);
+        // The value is unknown. A key column keeps its NULL, because a change without it could not
+        // be delivered at all.
+        if column.is_nullable && self.is_key(name) {
+            self.request_snapshot(name);
+            return false;
+        }
+
         // `complete_insert` reports what a reinserted row lacks.
-        if keeps_null || *found == Found::Unreadable && !self.is_reinserted {
-            self.lacks(name);
+        if *found == QueriedRow::Unreadable && !self.is_reinserted {
+            self.request_snapshot(name);
         }
-        if !keeps_null {
-            remove(row, name);
-        }
-        !keeps_null
+        remove(row, name);
+        true
     }
 }
 

@@ -1,10 +1,17 @@
 //! Resolves the NULLs of an update or a delete, whose WHERE clause shows the row as it was stored.
+//!
+//! In a *doubtful* column, a stored NULL may stand for a default that only a query shows. Each such
+//! NULL has one of three outcomes:
+//! - It is proven to be NULL, and stays.
+//! - It is proven to be a default, which replaces it.
+//! - It is not proven. The column is omitted, so that consumers keep their value. If they cannot, a
+//!   snapshot is requested.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::columns::Doubt;
-use super::reads::{Found, ReadTime};
+use super::reads::{QueriedRow, ReadTime};
 use super::{ChangeNulls, is_null, remove, replace};
 use crate::Verb;
 use crate::engine::Stopped;
@@ -13,7 +20,8 @@ use crate::schema::{KeySource, LayoutVersion};
 use crate::statement::{Columns, Literal};
 
 impl ChangeNulls<'_> {
-    /// Resolves the NULLs in the WHERE clause of a change. Returns true if a clause has changed.
+    /// Resolves the NULLs in the WHERE clause (`before`) of a change, and those that its SET clause
+    /// repeats. Returns true if a clause has changed.
     pub(super) fn resolve_old_row(
         &mut self,
         database: &mut impl Queries,
@@ -30,9 +38,9 @@ impl ChangeNulls<'_> {
                 continue;
             }
 
-            let is_resolved = self.resolve_assignment(database, &name, value.as_ref(), set)?;
+            let may_keep_column = self.resolve_assignment(database, &name, value.as_ref(), set)?;
             match value {
-                Some(value) if is_resolved => {
+                Some(value) if may_keep_column => {
                     replace(before, &name, &value);
                     self.check_key_order(&name, set);
                 }
@@ -44,16 +52,19 @@ impl ChangeNulls<'_> {
             has_changed = true;
         }
 
+        // The NULLs that remain in SET are real, also when later changes show them.
         for name in self.table.columns.keys().filter(|name| is_null(set, name)) {
-            self.transaction.clear(change, name);
+            self.transaction.note_cleared(change, name);
         }
+        // The next insert may store this row again, with the same hidden defaults.
         if has_changed && change.verb == Verb::Delete {
-            self.transaction.delete(change);
+            self.transaction.note_deleted(change);
         }
         Ok(has_changed)
     }
 
-    /// Returns what the NULLs of the doubtful columns in a WHERE clause stand for.
+    /// Returns the values that the NULLs of the doubtful columns in a WHERE clause stand for. Omits
+    /// the NULLs that the transaction has written itself.
     fn old_values(
         &mut self,
         database: &mut impl Queries,
@@ -72,7 +83,8 @@ impl ChangeNulls<'_> {
             }
 
             let known = column.known(&guard).cloned();
-            // The NULL of any row is proof for an unguarded column.
+            // A query helps only if it finds the change's own row. An unguarded column is the
+            // exception: any row that shows NULL ends its doubt.
             if known.is_none() && is_identified || column.doubt == Doubt::Unguarded {
                 unknown.push(column.layout.clone());
             }
@@ -81,6 +93,8 @@ impl ChangeNulls<'_> {
 
         let found = self.read_values(database, &unknown, ReadTime::BeforeCommit)?;
         for column in unknown {
+            // A default is proven only by the change's own row, and only if no earlier change can
+            // have cleared the column unnoticed.
             let is_provable = is_identified && (!column.is_nullable || knows_all_cleared);
             if let Some(value) = found.value(&column)
                 && (is_provable || value == Literal::Null)
@@ -93,9 +107,11 @@ impl ChangeNulls<'_> {
     }
 
     /// Resolves `SET name = NULL` in a row that stored no value. Oracle may list the columns that
-    /// precede a changed one like that, without changing them (oracdc's `OraCdcLogMinerTable`).
-    /// `default` is the column's old value, if that is proven. Returns false if the update may or
-    /// may not have changed it, so that neither image can have it.
+    /// precede a changed one like that, without changing them (oracdc's `OraCdcLogMinerTable`). So
+    /// the NULL is either an assignment, or the unchanged default.
+    ///
+    /// `default` is the column's old value, if that is proven. Returns false if it stays unknown
+    /// whether the update has changed the column, so that neither image can have it.
     fn resolve_assignment(
         &mut self,
         database: &mut impl Queries,
@@ -105,25 +121,31 @@ impl ChangeNulls<'_> {
     ) -> Result<bool, Stopped> {
         let version = self.version;
         let Some(column) = version.column(name) else { return Ok(true) };
+        // A nullable column that precedes no other was listed because it was really set to NULL.
         if !is_null(set, name) || column.is_nullable && !precedes_another(version, set, name) {
             return Ok(true);
         }
 
-        // In any other column, a stored NULL shows the same value before and after the update.
+        // Only here can an assigned NULL differ from the default, so the row is read as of the
+        // commit. In any other column, a stored NULL shows the same value before and after.
         if self.doubt(name) == Some(Doubt::EachRow) {
             let found =
                 self.read_values(database, std::slice::from_ref(column), ReadTime::Commit)?;
             match found.value(column) {
+                // The assignment is real.
                 Some(Literal::Null) => return Ok(true),
+                // The column was only listed.
                 Some(value) if Some(&value) == default => {}
+                // A key column cannot be omitted, so it keeps the NULL.
                 _ if self.is_key(name) => {
-                    self.lacks(name);
+                    self.request_snapshot(name);
                     return Ok(true);
                 }
                 _ => {
-                    // Otherwise a later change has set the column or removed the row.
-                    if found == Found::Unreadable {
-                        self.lacks(name);
+                    // If the query has succeeded, a later change has set the column or removed the
+                    // row, which corrects the consumers' value.
+                    if found == QueriedRow::Unreadable {
+                        self.request_snapshot(name);
                     }
                     self.transaction.knows_all_cleared = false;
                     remove(set, name);
@@ -139,6 +161,8 @@ impl ChangeNulls<'_> {
         Ok(true)
     }
 
+    /// Reports that a column's old value was omitted: with a snapshot if consumers lose the value,
+    /// and otherwise with one note for each table and transaction.
     fn report_omission(&mut self, column: &str, changes_key: bool) {
         if self.doubt(column) == Some(Doubt::RequiredLater) {
             return;
@@ -147,7 +171,7 @@ impl ChangeNulls<'_> {
         let table = &self.change.table;
         // Consumers keep a value only under the same key.
         if self.version.key.source == KeySource::None || changes_key {
-            self.lacks(column);
+            self.request_snapshot(column);
         } else if self.transaction.reported.insert(Arc::clone(table)) {
             self.warnings.note(format!(
                 "records of {table} omit the old value of column {column}, because the redo's NULL \
@@ -162,7 +186,7 @@ impl ChangeNulls<'_> {
         match self.doubt(column) {
             // A change without a key column could not be delivered at all.
             Some(Doubt::EachRow | Doubt::Unguarded) if self.is_key(column) => {
-                self.lacks(column);
+                self.request_snapshot(column);
                 true
             }
             Some(Doubt::Required | Doubt::EachRow | Doubt::Unguarded) => false,

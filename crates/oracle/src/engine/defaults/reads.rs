@@ -1,4 +1,5 @@
-//! Queries the doubtful columns of a change's row.
+//! Queries a change's row for the columns whose NULL in the redo may stand for a default. The query
+//! is a flashback query, by ROWID or else by key.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,19 +15,23 @@ use crate::{ColumnLayout, ErrorClass, TableRead, TableRows};
 /// The state of a row that a query shows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum ReadTime {
+    /// Without any change of the transaction.
     BeforeCommit,
+    /// With all changes of the transaction, including those after the present one.
     Commit,
 }
 
 /// The result of a query for the doubtful columns of one row.
 #[derive(PartialEq, Eq)]
-pub(super) enum Found {
+pub(super) enum QueriedRow {
     Row(BTreeMap<String, Literal<'static>>),
+    /// The query has succeeded, and the row did not exist at that time.
     NoRow,
+    /// The query has failed, or was not run.
     Unreadable,
 }
 
-impl Found {
+impl QueriedRow {
     pub(super) fn value(&self, column: &ColumnLayout) -> Option<Literal<'static>> {
         match self {
             Self::Row(values) => values.get(&column.name).cloned(),
@@ -43,25 +48,28 @@ impl ChangeNulls<'_> {
         database: &mut impl Queries,
         columns: &[ColumnLayout],
         time: ReadTime,
-    ) -> Result<Found, Stopped> {
+    ) -> Result<QueriedRow, Stopped> {
         let change = self.change;
         let table = &change.table;
         let commit = self.transaction.commit;
         let (key, as_of) = match time {
             ReadTime::BeforeCommit => (self.old_key.as_deref(), commit.previous()),
             ReadTime::Commit if self.is_identified() => (self.new_key.as_deref(), commit),
+            // The key may belong to another row by then, so no query runs.
             ReadTime::Commit => (None, commit),
         };
         let Some(rows) = at_row_id(change).or_else(|| key.map(TableRows::Keyed)) else {
-            return Ok(Found::Unreadable);
+            return Ok(QueriedRow::Unreadable);
         };
         if columns.is_empty() || self.table.is_refused() || !self.transaction.begin_query(table) {
-            return Ok(Found::Unreadable);
+            return Ok(QueriedRow::Unreadable);
         }
 
         // A transaction can take many queries, during which the task may be stopped.
         database.check_running()?;
         let read = TableRead { table, as_of, columns, large_max_bytes: 0, rows };
+        // `query` retries a transient error, and stops the task at any other. So any other error is
+        // returned in an inner result.
         let row = database.query(|session| match query_single_row(session, &read) {
             Err(error) if !is_retried(&error) => Ok(Err(error)),
             row => row.map(Ok),
@@ -72,15 +80,15 @@ impl ChangeNulls<'_> {
         }
 
         Ok(match row.unwrap_or(Reselected::Unreadable) {
-            Reselected::Row(row) => Found::Row(
+            Reselected::Row(row) => QueriedRow::Row(
                 std::iter::zip(columns, row.values)
                     .map(|(it, value)| (it.name.clone(), redo_literal(Form::of(it), value)))
                     .collect(),
             ),
-            Reselected::Gone => Found::NoRow,
+            Reselected::Gone => QueriedRow::NoRow,
             Reselected::Unreadable => {
                 self.transaction.unreadable.insert(Arc::clone(table));
-                Found::Unreadable
+                QueriedRow::Unreadable
             }
         })
     }

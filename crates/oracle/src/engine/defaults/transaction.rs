@@ -1,4 +1,8 @@
 //! Tracks what a transaction's earlier changes mean for the NULLs of its later ones.
+//!
+//! A query shows a row only before or after the whole transaction. A NULL that an earlier change
+//! has written is real, although the query from before the transaction shows another value. And the
+//! insert of a row that moves may hide a default, like the delete before it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,10 +29,14 @@ pub(in crate::engine) struct TransactionNulls {
     cleared: BTreeSet<(Box<str>, String)>,
     /// The ROWIDs of new rows, which store all of their values.
     inserted: BTreeSet<Box<str>>,
-    /// False if `cleared` may lack a value.
+    /// False if `cleared` may lack an entry. The row from before the transaction then proves
+    /// nothing about a nullable column, unless it shows NULL.
     pub(super) knows_all_cleared: bool,
+    /// The latest deleted row that may have hidden a default, for each table, until the table's
+    /// next insert or delete.
     deleted: BTreeMap<Arc<TableName>, DeletedRow>,
-    /// The tables in which the insert of a moved row may not follow its delete.
+    /// The tables in which the insert of a moved row may not follow its delete, because changes are
+    /// reordered or omitted. Any insert into them may be a move.
     pub(super) unpaired: BTreeSet<Arc<TableName>>,
     /// The tables that cannot be read as of this transaction.
     pub(super) unreadable: BTreeSet<Arc<TableName>>,
@@ -38,7 +46,8 @@ pub(in crate::engine) struct TransactionNulls {
 }
 
 impl TransactionNulls {
-    /// `skipped` of the transaction's changes were delivered before a restart.
+    /// `skipped` is the number of changes that were delivered before a restart. Their NULLs are
+    /// unknown.
     pub(in crate::engine) fn new(
         committed: &Committed,
         skipped: u64,
@@ -63,12 +72,12 @@ impl TransactionNulls {
         self.knows_all_cleared &= change.verb != Verb::Update;
         self.take_deleted(change);
         if change.verb == Verb::Delete && change.sql.contains("NULL") {
-            self.delete(change);
+            self.note_deleted(change);
         }
     }
 
     /// Notes that a change has set a column to NULL.
-    pub(super) fn clear(&mut self, change: &Change, column: &str) {
+    pub(super) fn note_cleared(&mut self, change: &Change, column: &str) {
         if at_row_id(change).is_some() && self.cleared.len() < MAX_ROWS {
             self.cleared.insert((change.row_id.clone(), column.to_owned()));
         } else {
@@ -77,12 +86,13 @@ impl TransactionNulls {
     }
 
     /// Notes the delete of a row that may have hidden a default.
-    pub(super) fn delete(&mut self, change: &Change) {
+    pub(super) fn note_deleted(&mut self, change: &Change) {
         let row = DeletedRow { row_id: change.row_id.clone(), sql: change.sql.clone() };
         self.deleted.insert(Arc::clone(&change.table), row);
     }
 
-    /// Returns the row that an insert may move. Only the first insert after a delete can do that.
+    /// Returns the deleted row that an insert may store again. Only the first insert after a delete
+    /// can do that, so each insert or delete uses up the table's entry.
     pub(super) fn take_deleted(&mut self, change: &Change) -> Option<DeletedRow> {
         match change.verb {
             Verb::Insert | Verb::Delete => self.deleted.remove(&change.table),
@@ -91,7 +101,7 @@ impl TransactionNulls {
     }
 
     /// Notes the insert of a new row.
-    pub(super) fn insert(&mut self, change: &Change) {
+    pub(super) fn note_new_row(&mut self, change: &Change) {
         if at_row_id(change).is_some() && self.inserted.len() < MAX_ROWS {
             self.inserted.insert(change.row_id.clone());
         }
