@@ -1,5 +1,7 @@
-//! Reads the column types that a statement declares. The dictionary shows only the last of them, so
-//! a difference reveals a later conversion.
+//! Reads the column types that a DDL statement declares. The dictionary shows only a column's
+//! present type, so a difference reveals that a later statement has converted the values.
+//!
+//! This is no full parser: any word that a known type follows counts as a column's name.
 
 use std::mem::discriminant;
 
@@ -30,7 +32,8 @@ impl DeclaredType {
     fn read(name: &Word, definition: &[Word]) -> Option<Self> {
         let column = name.clone().into_name()?.pop()?;
         let [Word::Plain(type_name), rest @ ..] = definition else { return None };
-        // These precede a type's keyword in `VARCHAR2(9 CHAR)` and `DEFAULT DATE '2024-02-29'`.
+        // A number or a keyword before a type is no column, as in `VARCHAR2(9 CHAR)` and
+        // `DEFAULT DATE '2024-02-29'`.
         if name.is_any(&["DEFAULT", "NULL", "AS"]) || column.parse::<u32>().is_ok() {
             return None;
         }
@@ -92,14 +95,16 @@ pub(crate) fn declared_types(sql: &str) -> Vec<DeclaredType> {
     declared
 }
 
-/// Returns true if one of the dictionary's `columns` does not have the type that a statement declares.
+/// Returns true if one of the dictionary's `columns` does not have the type that a statement
+/// declares.
 pub(super) fn contradicts(declared: &[DeclaredType], columns: &[ColumnLayout]) -> bool {
     declared.iter().any(|own| columns.iter().any(|it| it.name == own.column && !own.fits(it)))
 }
 
 impl LayoutVersion {
-    /// Returns true if a column has been converted since `before`, although the statement that began
-    /// this version has not `declared` its type.
+    /// Returns true if a column's values have been converted since the version `before`, although
+    /// the statement that began this version does not name that column in `declared`. A later
+    /// statement must then have done it. Columns are matched by id, so a rename does not matter.
     pub(super) fn has_undeclared_conversion(
         &self,
         before: &Self,

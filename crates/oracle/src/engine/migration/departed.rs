@@ -1,4 +1,8 @@
-//! Mines the tables that got an uncaptured name while no task ran, up to that statement.
+//! Mines the *departed* tables: those that were renamed to an uncaptured name while no task ran.
+//!
+//! The dictionary no longer lists their objects as captured, but the redo before the rename still
+//! has their rows. These rows are buffered as placeholders. Without them, the other changes of a
+//! partly delivered transaction would get lower indexes, and count as delivered.
 
 use super::unmined_names::name_of;
 use crate::RedoRow;
@@ -11,9 +15,7 @@ use crate::mining::objects::CapturedObjects;
 use crate::schema::LastDdl;
 
 impl Departures {
-    /// Mines the objects of tables that got an uncaptured name while no task ran, up to that
-    /// statement. Their rows become placeholders; without those, the other changes of a partly
-    /// delivered transaction would get lower indexes, and count as delivered.
+    /// Finds the departed tables at a start, and mines their objects under the former names.
     pub(in crate::engine) fn find(
         &mut self,
         stream: &mut ChangeStream<impl RecordOutput>,
@@ -31,27 +33,31 @@ impl Departures {
         let mut objects = stream.query(|session| session.table_objects())?;
         objects.retain(|object| !stream.miner.objects().holds(object.id));
         for (table, number) in gone {
+            // A table whose number no longer exists was dropped.
             let Some(present) = name_of(&objects, &table, number) else { continue };
             let Some(layout) = stream.query(|session| session.layout(present))? else { continue };
             let LastDdl::At(due) = stream.last_ddl(&layout)? else { continue };
+            // The rename is no later than the last DDL, so mining has already passed it.
+            if due <= stream.miner.cursor().scn {
+                continue;
+            }
             for object in objects.iter().filter(|it| it.table == *present) {
-                if due > stream.miner.cursor().scn {
-                    stream.miner.objects_mut().keep(object.id, table.clone());
-                    self.add(object.id, table.clone(), due);
-                }
+                stream.miner.objects_mut().keep(object.id, table.clone());
+                self.add(object.id, table.clone(), due);
             }
         }
         Ok(())
     }
 
-    /// Lets the next lookup find a departed table under the captured name that `rename` gives it.
+    /// Ends a table's departure when `rename` gives it a captured name. The miner's next lookup of
+    /// the dictionary then finds its objects under that name.
     pub(super) fn end(&mut self, objects: &mut CapturedObjects, rename: &RedoRow) {
         for (object, table) in self.take_table_of(rename.object) {
             objects.release(object, &table);
         }
     }
 
-    /// Stops mining the departed objects whose last statement has passed.
+    /// Stops mining the departed objects once mining has passed the last DDL of all of them.
     pub(super) fn release_passed(
         &mut self,
         stream: &mut ChangeStream<impl RecordOutput>,
@@ -61,6 +67,7 @@ impl Departures {
         }
         let objects = stream.query(|session| session.table_objects())?;
         for (object, table) in self.take_all() {
+            // An object that has its former name again is captured as usual.
             if !objects.iter().any(|it| it.id == object && it.table == table) {
                 stream.miner.objects_mut().release(object, &table);
             }

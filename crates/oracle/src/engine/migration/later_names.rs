@@ -1,7 +1,9 @@
-//! Gives a statement the column names that it has left, although the dictionary shows later renames.
+//! Finds the column names that a table had right after a DDL statement. Runs when that statement is
+//! mined.
 //!
-//! With the dictionary's names, a column would seem to vanish and another to appear, so consumers
-//! could not follow it. The later redo is therefore searched for the renames, which are undone.
+//! The dictionary shows only the present names, which later renames may have changed. With those
+//! names, a column would seem to vanish and another to appear, so consumers could not follow it.
+//! The later redo is therefore searched for the renames, which are undone.
 
 use crate::engine::output::RecordOutput;
 use crate::engine::queries::Queries;
@@ -22,13 +24,17 @@ impl<O: RecordOutput> Engine<O> {
         let present = self.stream.query(|session| session.layout(table))?;
         let sql = row.sql_redo.as_deref().unwrap_or_default();
         let Some(before) = before else { return Ok(present) };
+        // The earlier columns that the statement keeps, under the names that it gives them.
         let Some(expected) = before.columns_after(class, sql) else { return Ok(present) };
-        let is_needed = match &present {
+        let needs_search = match &present {
             Some(present) => may_show_later_renames(present, &expected, sql),
-            // In the mode `snapshot`, `renaming` follows a table's later names, which are read again.
+            // The table has lost its name since. If tables are read again automatically, the module
+            // `renaming` handles that.
             None => !self.migrations.rereads && before.table == *table,
         };
-        if !is_needed || self.waiting.contains(table) || self.schema.layouts.may_lack_ddl(before) {
+        // The search proves nothing if `before` may be outdated, as when DDL was skipped.
+        if !needs_search || self.waiting.contains(table) || self.schema.layouts.may_lack_ddl(before)
+        {
             return Ok(present);
         }
 
@@ -36,8 +42,10 @@ impl<O: RecordOutput> Engine<O> {
         if !self.stream.search_later_ddl(&version, row)? {
             return Ok(present);
         }
+        // The row of a statement on an index does not name the table's object.
         let object = (!matches!(class, DdlClass::Index { .. })).then_some(row.object);
         let proven = self.stream.miner.layout_after(table, row.at.scn, object);
+        // A result that lacks an expected column contradicts the statement, and is discarded.
         Ok(proven.filter(|layout| keeps_all(layout, &expected)).or(present))
     }
 }

@@ -1,9 +1,12 @@
-//! Notices that a table's name has passed to another object without a statement in the redo, as at the
-//! end of `DBMS_REDEFINITION`. The new object may have other columns and values, and the old one lives
-//! on under another name.
+//! Notices that a table's name has passed to another object without a statement in the redo, as at
+//! the end of `DBMS_REDEFINITION`. The new object may have other columns and values, and the old
+//! one lives on under another name.
 //!
 //! Renames that are still to be mined look the same in the dictionary. A table therefore counts as
 //! redefined only once mining has reached the lookup without finding such a statement.
+//!
+//! A *lookup* is the miner's query of the dictionary for the objects of the captured tables. A
+//! *version* is a stored definition of a table, and has the number of its object.
 
 use crate::engine::output::RecordOutput;
 use crate::engine::{Engine, Stopped};
@@ -11,7 +14,8 @@ use crate::snapshot::SnapshotMode;
 use crate::{RedoRow, TableName};
 
 impl<O: RecordOutput> Engine<O> {
-    /// Requests a lookup of the objects if a row's object and name disagree about its table.
+    /// Requests a lookup if a row of `table` has another table's name or an unknown object. Each
+    /// object causes at most one.
     pub(in crate::engine) fn check_object(&mut self, row: &RedoRow, table: &TableName) {
         let has_other_name = row.table.as_ref().is_some_and(|name| *name != table.table);
         if (has_other_name || !self.stream.miner.objects().holds(row.object))
@@ -32,8 +36,8 @@ impl<O: RecordOutput> Engine<O> {
             return Ok(());
         }
 
-        // A table whose name the lookup shows on another object becomes a suspect. A CREATE, DROP or
-        // RENAME that is mined before the lookup's SCN clears it again.
+        // A table whose name the lookup shows on another object becomes a suspect. A CREATE, DROP
+        // or RENAME that is mined before the lookup's SCN clears it again.
         let suspects = self.schema.tables_with_other_objects(self.stream.miner.objects());
         self.redefinitions.compare(
             self.stream.miner.last_lookup(),
@@ -49,12 +53,14 @@ impl<O: RecordOutput> Engine<O> {
             self.follow_objects();
             // Begin a new version of the layout. This needs the number from the step above.
             self.schema.layouts.renew_if_replaced(&table, mined_to);
-            // The delivered rows came from the old object: read the table again, or mark it as stale.
+            // The delivered rows came from the old object: read the table again, or mark it as
+            // stale.
             if suspect.has_consumers {
                 self.outdate(&table, "its name now belongs to another object");
             }
 
-            // The new version still has the old columns, so read the present ones from the dictionary.
+            // The new version still has the old columns, so read the present ones from the
+            // dictionary.
             let position = self.stream.safe_position();
             self.load_layout(&table, &position)?;
         }

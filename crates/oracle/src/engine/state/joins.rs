@@ -1,4 +1,7 @@
 //! The tables that have left or joined the capture, and are not completely read yet.
+//!
+//! A table *joins* when a change of the configuration adds it. Its earlier changes were not mined,
+//! so it needs a snapshot. `migration::joining` decides when. The states are stored in the offset.
 
 use std::collections::BTreeMap;
 
@@ -64,7 +67,7 @@ impl Joins {
         read.collect()
     }
 
-    /// Notes that a table is no longer mined, so that it is read if a later list has it.
+    /// Notes that a table is no longer mined, so that it is read again if it joins later.
     pub(in crate::engine) fn note_left(
         &mut self,
         offset: &mut Progress,
@@ -76,7 +79,8 @@ impl Joins {
         });
     }
 
-    /// Forgets that a table has joined, because a DDL statement has brought it.
+    /// Cancels the read of a joined table, because a mined DDL statement has brought it into the
+    /// capture.
     pub(in crate::engine) fn forget(
         &mut self,
         offset: &mut Progress,
@@ -90,6 +94,7 @@ impl Joins {
         }
     }
 
+    /// Changes the states, and then rewrites the offset's field and the warnings from them.
     pub(in crate::engine) fn change(
         &mut self,
         offset: &mut Progress,

@@ -26,6 +26,7 @@ impl Progress {
         self.set_snapshot_pending(pending.write());
     }
 
+    /// Decodes the field `snapshot_starts`, lets `change` read or edit it, and stores it again.
     pub(in crate::engine) fn change_snapshot_starts<T>(
         &mut self,
         change: impl FnOnce(&mut Starts) -> T,
@@ -42,6 +43,7 @@ impl Progress {
     /// journal topic.
     pub(in crate::engine) fn unlist_journaled(&mut self, key: TransactionKey, end: Scn) {
         let listed = self.position().base.journaled.get(&key);
+        // Transaction keys are reused, so an entry that begins after `end` is another transaction.
         if listed.is_some_and(|first| first.scn <= end) {
             self.journaled().remove(&key);
         }
@@ -49,6 +51,7 @@ impl Progress {
 
     /// Returns true if a DDL was already acknowledged and is only being read again.
     pub(in crate::engine) fn was_acknowledged(&self, ddl: &RedoRow) -> Result<bool, OracleError> {
+        // A DDL statement counts as a transaction of one change.
         let commit = CommitPoint { key: ddl.transaction, at: ddl.at };
         Ok(self.skip(&commit, 1)? == Skip::Whole)
     }

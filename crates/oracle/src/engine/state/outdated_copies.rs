@@ -1,4 +1,8 @@
-//! The warnings about consumers' rows that only a later snapshot ends.
+//! Keeps the warnings about consumers' rows that only a later snapshot ends. There are two kinds:
+//! - [`REPLACED`]: a *gap* record has taken the place of changes that could not be delivered. The
+//!   caller raises this warning. It ends with a snapshot that began after the last gap.
+//! - [`NEEDS_SNAPSHOT`]: the rows are wrong for another reason. It ends with a snapshot of all rows
+//!   that began after the last warning.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,6 +45,8 @@ impl OutdatedCopies {
         self.gapped.insert(table.to_string())
     }
 
+    /// Ends the warning about a table's gaps without a read, because empty snapshot marks have
+    /// voided its rows.
     pub(in crate::engine) fn close_gap(&mut self, warnings: &mut Warnings, table: &TableName) {
         self.gapped.remove(&table.to_string());
         warnings.clear(REPLACED, table);
@@ -68,6 +74,7 @@ impl OutdatedCopies {
         if chunk.is_first {
             self.gapped.remove(chunk.table);
         }
+        // A gap since the first chunk is not covered by this snapshot.
         if chunk.is_last && !self.gapped.contains(chunk.table) {
             warnings.clear(REPLACED, chunk.table);
         }

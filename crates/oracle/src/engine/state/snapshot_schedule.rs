@@ -1,4 +1,12 @@
 //! The running snapshot, and the order in which the waiting ones begin.
+//!
+//! One snapshot runs at a time, and reads its tables in *chunks* of rows. The others wait in the
+//! offset, and begin in this order:
+//! 1. The *pending* tables, which are read whole, together, and for all consumers.
+//! 2. A queued *repair*, which reads one table for one sink.
+//! 3. The other *queued* requests, unless a signal holds them.
+//!
+//! A *baseline* is a snapshot for new consumers only. It never waits; its sender asks again.
 
 use std::sync::Arc;
 
@@ -56,6 +64,7 @@ impl SnapshotSchedule {
         offset.set_snapshot(Some(self.reader.progress.write()));
     }
 
+    /// Begins the next waiting snapshot, unless one is running.
     pub(in crate::engine) fn begin_pending(&mut self, offset: &mut Progress) {
         let Pending(tables) = offset.pending_snapshots();
         if !tables.is_empty() && !self.reader.progress.is_running() {
@@ -78,8 +87,8 @@ impl SnapshotSchedule {
         }
     }
 
-    /// Starts a baseline of the tables with these qualified names, unless a snapshot is due. The
-    /// sender asks again if that snapshot does not serve it.
+    /// Starts a baseline of the tables with these qualified names. Fails if another snapshot is
+    /// running or due.
     pub(in crate::engine) fn begin_baseline(
         &mut self,
         offset: &mut Progress,
@@ -88,6 +97,7 @@ impl SnapshotSchedule {
     ) -> Outcome {
         self.begin_pending(offset);
         let progress = &self.reader.progress;
+        // A repeated request has the same id, so that it is read only once.
         let parts: Vec<&str> = names.iter().map(String::as_str).chain([id]).collect();
         let request = new_id(&parts);
         if self.settings.output.topics.are_per_table() {
@@ -141,7 +151,8 @@ impl SnapshotSchedule {
         self.change(offset, |it| requested_reads(&mut it.progress).extend(reasons));
     }
 
-    /// Reads `columns` of the chunk that follows `ahead`, as of the SCN before `until`.
+    /// Reads `columns` of a table's next chunk, as of the SCN before `until`. `ahead` is the
+    /// progress after the chunks that are read but not delivered.
     pub(in crate::engine) fn fetch(
         &mut self,
         session: &mut dyn Session,
@@ -167,6 +178,7 @@ impl SnapshotSchedule {
         let shared = Arc::new(table.clone());
         let context = ChunkLayout { table: shared, version, columns: columns.clone() };
         let mut chunk = self.reader.plan(ahead, names, until, context);
+        // Debezium's row filters apply only to the first snapshot, which has no list of tables.
         if !ahead.is_scoped() {
             chunk.condition = schema.with_override(table, chunk.condition.take());
         }
@@ -191,7 +203,8 @@ impl SnapshotSchedule {
         Ok(chunk)
     }
 
-    /// Returns true while a snapshot makes progress: it is not paused, failing or waiting for a DDL.
+    /// Returns true while a snapshot makes progress: it is not paused, failing or waiting for a
+    /// DDL.
     pub(in crate::engine) fn is_reading_chunks(&self) -> bool {
         self.reader.is_active() && !self.reader.is_failing() && self.awaited_ddl.is_none()
     }
@@ -203,19 +216,21 @@ impl SnapshotSchedule {
         progress.wants(name) && !progress.is_baseline() && progress.condition().is_none()
     }
 
-    /// Returns true if the running snapshot is a repair that has yet to replace all rows of a table.
+    /// Returns true if the running snapshot is a repair that has yet to replace all rows of a
+    /// table.
     pub(in crate::engine) fn is_repairing_whole(&self, name: &str) -> bool {
         let progress = &self.reader.progress;
         repair::running(progress).is_some_and(|it| it.condition.is_none()) && progress.wants(name)
     }
 
-    /// Returns the reason for the read that `chunk` is a part of. The last chunk uses up a request's
-    /// reason, so that no later read has its consent (rule R15).
+    /// Returns the reason for the read that `chunk` is a part of. The last chunk uses up a
+    /// request's reason, so that no later read has its consent (rule R15).
     pub(in crate::engine) fn read_reason(&mut self, chunk: &Chunk) -> ReadReason {
         let progress = &mut self.reader.progress;
         if progress.is_baseline() && repair::running(progress).is_none() {
             return ReadReason::Baseline;
         }
+        // Only the first snapshot has no list of tables.
         if !progress.is_scoped() {
             return ReadReason::First;
         }
@@ -226,6 +241,7 @@ impl SnapshotSchedule {
             return ReadReason::Change;
         }
 
+        // A pending table was added by the engine, unless `note_request` has stored a reason.
         let table = chunk.table.to_string();
         let requested = requested_reads(progress);
         let reason =
@@ -233,6 +249,7 @@ impl SnapshotSchedule {
         reason.unwrap_or(ReadReason::Change)
     }
 
+    /// Returns the running request's id as a detail of an ops event.
     pub(in crate::engine) fn request_detail(&self) -> Option<(&'static str, String)> {
         self.reader.progress.request().map(|request| ("request", request.to_owned()))
     }
@@ -247,6 +264,9 @@ impl SnapshotSchedule {
 
     /// Returns true if the DDL statement that altered a table may still be ahead in the redo. Used
     /// when the table's definition in the data dictionary differs from the definition in use.
+    ///
+    /// The first call for a table fixes the deadline after `until`, so that the wait ends although
+    /// the database's SCN keeps rising.
     pub(in crate::engine) fn awaits_ddl(
         &mut self,
         table: &TableName,
@@ -294,8 +314,11 @@ impl SnapshotSchedule {
         }
     }
 
-    /// Starts those snapshots over that began in another generation. Replayed changes follow their
-    /// rows, which would therefore look deleted.
+    /// Restarts the read of each table whose snapshot began in another generation, as before an
+    /// operator moved the offset. Runs at a start.
+    ///
+    /// A snapshot's end removes the keys that have had no record since its beginning. Replayed
+    /// changes follow the rows that were already read, so those rows would look deleted.
     pub(in crate::engine) fn restart_replayed(&mut self, offset: &mut Progress) {
         let generation = self.settings.output.generation;
         for (name, start) in offset.change_snapshot_starts(|starts| starts.clone()) {

@@ -9,7 +9,8 @@ use crate::{Scn, TableName};
 /// A flag for each table name, which the offset stores as JSON.
 type TableFlags = BTreeMap<String, bool>;
 
-/// Stale names that belonged to no captured table at some SCN.
+/// Stale names that belonged to no captured table at SCN `at`. No snapshot would remove their
+/// marks. They are kept until mining reaches `at`, because a RENAME may still pass a mark on.
 struct Orphans {
     names: BTreeSet<String>,
     at: Scn,
@@ -73,7 +74,8 @@ impl StaleMarks {
         self.change_marks(offset, |marks| marks.retain(|name, _| !names.contains(name)));
     }
 
-    /// Moves a table's mark to its new name. `to` is `None` if the table has left the capture.
+    /// Moves a table's mark to its new name, where a snapshot that has begun no longer counts. `to`
+    /// is `None` if the table has left the capture.
     pub(in crate::engine) fn follow_rename(
         &mut self,
         offset: &mut Progress,
@@ -86,7 +88,8 @@ impl StaleMarks {
         });
     }
 
-    /// Notes a chunk of a snapshot for all consumers, and removes the mark if it completes the table.
+    /// Notes a chunk of a snapshot for all consumers, and removes the mark if it completes the
+    /// table.
     pub(in crate::engine) fn note_reread(&mut self, offset: &mut Progress, chunk: ChunkSpan<'_>) {
         self.change_marks(offset, |marks| {
             let Some(has_begun) = marks.get_mut(chunk.table) else { return };

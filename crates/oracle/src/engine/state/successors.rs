@@ -1,4 +1,8 @@
-//! The names that the dictionary shows on another object than their table had at the cursor.
+//! Remembers the table names that a new object has taken, while mining has not reached that point.
+//!
+//! A *lookup* is the miner's query of the dictionary's objects. If it shows a name on another
+//! object than the table's stored version has, a rename may lie between the miner's cursor and the
+//! lookup. `migration::successors` searches that redo, once for each lookup.
 
 use std::collections::BTreeMap;
 
@@ -26,8 +30,8 @@ impl Successors {
         self.tables.retain(|_, successor| successor.lookup >= mined_to);
     }
 
-    /// Notes the `tables` that the lookup at SCN `lookup` shows on other objects, unless that lookup
-    /// was already compared.
+    /// Notes the `tables` that the lookup at SCN `lookup` shows on other objects, unless that
+    /// lookup was already compared.
     pub(in crate::engine) fn compare<'a>(
         &mut self,
         lookup: Scn,

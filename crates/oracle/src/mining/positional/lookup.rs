@@ -1,4 +1,7 @@
 //! Reads the present positions of a table's columns from the data dictionary.
+//!
+//! LogMiner names columns by position (`COL 3`) in redo from before a table's last DDL. The
+//! positions from this lookup turn those into names.
 
 use super::later_ddl::TableReferences;
 use crate::schema::LayoutVersion;
@@ -12,13 +15,15 @@ const ATTEMPTS: usize = 3;
 pub(super) struct PositionLookup {
     pub(super) layout: TableLayout,
     pub(super) storage: TableStorage,
+    /// The names and objects by which later DDL on this table is recognized.
     pub(super) references: TableReferences,
     /// An SCN after the lookup.
     pub(super) scn: Scn,
 }
 
 impl PositionLookup {
-    /// Looks up a version's table, which may have been renamed since.
+    /// Looks up a version's table, which may have been renamed since. Returns `None` if the table
+    /// is gone, or if its columns have changed during every attempt.
     pub(super) fn read(
         session: &mut dyn Session,
         version: &LayoutVersion,
@@ -32,6 +37,7 @@ impl PositionLookup {
         };
 
         // The positions refer to the layout by name, so no rename may run between the two queries.
+        // Equal layouts before and after the query of the positions show that.
         let mut earlier = session.layout(name)?;
         for _ in 0..ATTEMPTS {
             let Some(storage) = session.storage(name)? else { return Ok(None) };

@@ -21,9 +21,11 @@ pub(super) struct PastColumn {
     present_name: String,
 }
 
-/// Returns the columns of `present` as they were named before `renames`.
+/// Returns the columns of `present` as they were named before `renames`, which are in the order of
+/// the redo.
 ///
-/// Columns that were added later are included, up to the first that has reused a name.
+/// Columns that were added later are included, up to the first that has reused a name. That one
+/// would duplicate the name.
 pub(super) fn columns_before(
     renames: &[Rename],
     present: &TableLayout,
@@ -58,7 +60,8 @@ pub(super) fn columns_before(
     columns
 }
 
-/// Returns `present` with the `past` columns, or `None` if its primary key has another one.
+/// Returns `present` with the `past` columns, and with their names in its keys. Drops a unique
+/// index on a column that `past` lacks. Returns `None` if the primary key has such a column.
 pub(super) fn past_layout(present: &TableLayout, past: &[PastColumn]) -> Option<TableLayout> {
     let mut layout = present.clone();
     layout.columns = past.iter().map(|column| column.layout.clone()).collect();

@@ -14,6 +14,7 @@ pub(in crate::engine) struct Defect {
 }
 
 impl Schema {
+    /// Returns the first defect in a table's names, column types or supplemental logging.
     pub(in crate::engine) fn defect(
         &self,
         table: &TableName,
@@ -27,14 +28,14 @@ impl Schema {
             return Some(Defect { what, remedy: "shorten the name".to_owned() });
         }
 
-        if let Some(column) = columns.iter().find(|column| self.is_unsupported(table, column)) {
+        if let Some(column) = columns.iter().find(|column| self.prevents_capture(table, column)) {
             let what = format!(
                 "column {} has the unsupported type {}",
                 column.name,
                 column.declared_type()
             );
-            // True if excluding the column would not help.
-            let remedy = match is_unsupported(column, true) {
+            let is_unsupported_if_excluded = is_unsupported(column, true);
+            let remedy = match is_unsupported_if_excluded {
                 true if is_boolean(column) => "set cdc.lob.mode=reselect",
                 true => "change the column's type",
                 false => "list the column in cdc.columns.exclude, change its type",
@@ -49,6 +50,7 @@ impl Schema {
         })
     }
 
+    /// Returns the problem and its remedy as one text, if no key can be chosen for a table.
     pub(in crate::engine) fn key_defect(&self, layout: &TableLayout) -> Option<String> {
         let table = &layout.name;
         let error = self.layouts.keyed(layout.clone()).err()?;
@@ -61,7 +63,9 @@ impl Schema {
         })
     }
 
-    fn is_unsupported(&self, table: &TableName, column: &ColumnLayout) -> bool {
+    /// Returns true if a column prevents the capture of its table under the present settings. No
+    /// column does if undecodable changes go to the dead letter topic.
+    fn prevents_capture(&self, table: &TableName, column: &ColumnLayout) -> bool {
         if is_boolean(column) && self.captures_booleans() {
             return false;
         }

@@ -1,4 +1,5 @@
-//! Compares the stored versions with the data dictionary.
+//! Compares the stored definitions of tables (their *versions*) with the data dictionary, which
+//! shows only the present name and columns.
 
 use crate::engine::Stopped;
 use crate::engine::queries::Queries;
@@ -7,9 +8,12 @@ use crate::schema::LayoutVersion;
 use crate::{RedoRow, SupplementalLogging, TableLayout, TableName};
 
 impl Schema {
-    /// Returns the present layout of the table that `row` alters, under its former name `table`.
-    /// `before` is its version before the statement. Returns `None` unless the table still exists
-    /// and can be captured.
+    /// Returns the present layout of the table that `row` alters, under its former name `table`. It
+    /// serves a statement whose table was renamed later, and so must be found by its object number.
+    /// `before` is the table's version before the statement.
+    ///
+    /// Returns `None` unless the table still exists and can be captured. Also returns `None` if a
+    /// column is excluded or masked under either name, because the other name might reveal it.
     pub(in crate::engine) fn layout_by_object(
         &self,
         database: &mut impl Queries,
@@ -29,6 +33,7 @@ impl Schema {
         let layout = layout
             .filter(|it| it.logging != SupplementalLogging::None && !self.layouts.has_rule(it));
         let renamed = layout.map(|layout| TableLayout { name: table.clone(), ..layout });
+        // The settings choose a key by the table's name, so the former name must have one too.
         Ok(renamed.filter(|layout| self.layouts.keyed(layout.clone()).is_ok()))
     }
 

@@ -1,4 +1,7 @@
 //! Finds the columns that may escape the rule that excludes or masks them (rule R10).
+//!
+//! Such a *rule* is a setting that names a table and a column, and the column is then *hidden*.
+//! After a rename of either, the rule no longer matches, and the values would leak.
 
 use highwater_cdc::source::Warnings;
 use highwater_cdc::source::internal::{CodedWarning, warning_code};
@@ -13,7 +16,10 @@ use crate::{RedoRow, Scn, TableLayout, TableName};
 
 impl Schema {
     /// Returns the columns that a rule hides under the name `table`, but not under a later name of
-    /// the statement's object. The dictionary no longer shows them under the first name.
+    /// the object that the statement `row` changes. The dictionary no longer shows them under the
+    /// first name.
+    ///
+    /// Also records both names of a renamed object, even if the table is not captured.
     pub(in crate::engine) fn columns_leaving_rules(
         &mut self,
         database: &mut impl Queries,
@@ -34,6 +40,7 @@ impl Schema {
         let objects = database.query(|session| session.table_objects())?;
         let present = objects.into_iter().find(|it| it.id == row.object).map(|it| it.table);
         let Some(present) = present.filter(|it| !it.is_recycled()) else { return Ok(Vec::new()) };
+        // The table's next name. `present` is its last one; a rule must match under both.
         let later = match class {
             DdlClass::Rename { to } => to.beside(table),
             _ if present == *table => return Ok(Vec::new()),
@@ -47,12 +54,14 @@ impl Schema {
             return Ok(Vec::new());
         }
 
+        // The candidates: the stored columns, the present ones, and any name in the statement.
         let layout = database.query(|session| session.layout(&present))?;
         let mut names = self.layouts.known_columns(table);
         names.extend(layout.into_iter().flat_map(|it| it.columns).map(|column| column.name));
         let layouts = &self.layouts;
-        // A rule that hides the empty name is taken for an include list. It would hide every word of
-        // the statement, so the words are not candidates. If it hides all columns, it omits this table.
+        // A rule that hides the empty name is taken for an include list. It would hide every word
+        // of the statement, so the words are not candidates. If it hides all columns, it omits this
+        // table.
         if !layouts.is_excluded(table, "") {
             names.extend(words(sql).filter_map(Word::into_name).flatten());
         } else if names.iter().all(|name| layouts.is_excluded(table, name)) {
@@ -65,8 +74,9 @@ impl Schema {
         Ok(names)
     }
 
-    /// Names the columns that were added in skipped redo, where they may have had a name that a rule
-    /// hides. Nothing can show such a name.
+    /// Warns about the new columns of `layout` if DDL on its table may lie in skipped redo. Such a
+    /// column may have been created under a name that a rule hides, and then renamed. Neither the
+    /// dictionary nor the mined redo shows that name.
     pub(in crate::engine) fn warn_of_unseen_columns(
         &self,
         warnings: &mut Warnings,
@@ -77,7 +87,7 @@ impl Schema {
         let table = &layout.name;
         let layouts = &self.layouts;
         let known = layouts.known_columns(table);
-        let is_missed = match layouts.current(table) {
+        let may_have_missed_ddl = match layouts.current(table) {
             Some(current) => layouts.skipped.may_hide(last_ddl, current.from),
             // A first start has no versions at all, and has skipped nothing.
             None => {
@@ -88,7 +98,7 @@ impl Schema {
         let unseen =
             names.filter(|name| !known.contains(name) && !layouts.is_excluded(table, name));
         let unseen = unseen.map(String::as_str).collect::<Vec<_>>().join(", ");
-        if is_missed && !unseen.is_empty() {
+        if may_have_missed_ddl && !unseen.is_empty() {
             let text = format!(
                 "{table} has new column names ({unseen}), and redo was skipped; if one of these \
                  columns was created under an excluded or masked name, add its present name to that rule"

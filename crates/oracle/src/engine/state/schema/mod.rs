@@ -1,4 +1,8 @@
 //! The definitions of the tables over time, and what the settings capture of them.
+//!
+//! A *layout* is a table's columns and keys. A *version* is a layout with the SCN from which it
+//! applies. Mining is behind the database, so the data dictionary may show a layout whose DDL
+//! statement is still to be mined. The table's rows are then *lagging*.
 
 mod defects;
 mod dictionary;
@@ -55,7 +59,8 @@ impl Schema {
         found.ok_or_else(|| Refusal::Invalid(format!("table {name} is not captured")))
     }
 
-    /// Returns the tables whose name the last lookup shows on another object than their version has.
+    /// Returns the tables whose name belongs to another object than their current version has,
+    /// according to the miner's last query of the dictionary.
     pub(in crate::engine) fn tables_with_other_objects<'a>(
         &'a self,
         objects: &'a CapturedObjects,
@@ -74,6 +79,7 @@ impl Schema {
         version.columns.iter().filter(|column| self.is_read(version, column)).cloned().collect()
     }
 
+    /// A hidden column is read only if records carry its hash.
     fn is_read(&self, version: &LayoutVersion, column: &ColumnLayout) -> bool {
         let has_large = self.settings.lobs.mode != LobMode::Skip;
         (has_large || !Form::of(column).is_large())
@@ -138,7 +144,8 @@ impl Schema {
             && (!self.is_lagging(objects, row, table) || self.layouts.at(table, row.at.scn).is_ok())
     }
 
-    /// Puts the renames of hidden columns that no description has into all later positions.
+    /// Stores the renames of hidden columns in the offset, unless a stored version has them.
+    /// Otherwise a restart would forget that such a column is hidden.
     pub(in crate::engine) fn store_renames(&mut self, offset: &mut Progress) {
         let renames = self.layouts.unstored_renames();
         if offset.position().base.renamed_columns != renames {
@@ -146,6 +153,7 @@ impl Schema {
         }
     }
 
+    /// Replaces a table's warnings about columns that a rule hides only under a former name.
     pub(in crate::engine) fn warn_of_hidden_columns(
         &self,
         warnings: &mut Warnings,
@@ -157,7 +165,8 @@ impl Schema {
         warnings.put(HIDDEN_COLUMNS, &version.table, coded);
     }
 
-    /// Returns the warnings that ask for the list to be updated.
+    /// Returns a warning for each captured table that the include list still has under a former
+    /// name.
     pub(in crate::engine) fn rename_warnings(&self) -> Vec<CodedWarning> {
         let names = self.settings.tables.followed().0.into_iter();
         names.filter(|(_, name)| self.layouts.current(name).is_some()).map(rename_warning).collect()

@@ -1,4 +1,11 @@
 //! The transactions that have begun in the mined redo and have not ended.
+//!
+//! An open transaction can be in three places at once: `buffer` has its changes, `lobs` has a
+//! change that is still being assembled from the pieces of a large object, and `journal` knows
+//! whether its changes were copied to the *journal topic*, from which a restart restores them
+//! without the redo.
+//!
+//! In `rule!("name", correct => broken)`, only `correct` runs outside mutation tests.
 
 mod large_objects;
 
@@ -32,7 +39,9 @@ pub(in crate::engine) struct OpenTransactions {
     settings: Arc<EngineSettings>,
     pub(in crate::engine) buffer: Buffer,
     pub(in crate::engine) lobs: LobAssembler,
+    /// Removes excluded and masked values before a change is buffered.
     pub(in crate::engine) redactor: ColumnRedactor,
+    /// Finds the buffered transactions that the database no longer lists as open.
     pub(in crate::engine) orphans: OrphanWatch,
     pub(in crate::engine) journal: Journal,
     /// The SCNs from `cdc.start.scn` to the database's SCN at the first start. `None` after a
@@ -118,6 +127,8 @@ impl OpenTransactions {
         Ok(self.buffer.add(key, change, Instant::now())?)
     }
 
+    /// Buffers a row that undoes an earlier change of its transaction. The pending large object
+    /// changes are buffered first, because the row may undo one of them.
     pub(in crate::engine) fn undo(
         &mut self,
         schema: &Schema,
@@ -130,6 +141,8 @@ impl OpenTransactions {
         Ok(self.buffer.undo(row.transaction, &undo)?)
     }
 
+    /// Handles a ROLLBACK row that may follow only a rollback to a savepoint. The transaction ends
+    /// only if all of its changes were undone.
     pub(in crate::engine) fn partial_rollback(
         &mut self,
         schema: &Schema,
@@ -172,8 +185,9 @@ impl OpenTransactions {
         if self.journal.contains(key) { None } else { listed.copied() }
     }
 
-    /// Warns at the first commit of a transaction that began before `cdc.start.scn` and ended before
-    /// the first start. The database did not list it as open, so its earlier changes were not mined.
+    /// Warns at the first commit of a transaction that began before `cdc.start.scn` and ended
+    /// before the first start. The database did not list it as open, so its earlier changes were
+    /// not mined.
     pub(in crate::engine) fn warn_if_partial(&mut self, warnings: &mut Warnings, commit: &RedoRow) {
         let Some(backlog) = &self.first_backlog else { return };
         let key = commit.transaction;
@@ -188,12 +202,16 @@ impl OpenTransactions {
         }
     }
 
-    /// Returns true if a transaction has markers, and is not yet acknowledged.
+    /// Returns true if a transaction has markers, and is not yet acknowledged. A *marker* stands
+    /// for a change that LogMiner reports without values, and whose row must be queried at the
+    /// commit.
     pub(in crate::engine) fn has_markers(
         &mut self,
         offset: &Progress,
         commit: &CommitPoint,
     ) -> Result<bool, OracleError> {
+        // This spares most commits the scan. A restored transaction may have an earlier task's
+        // markers.
         if !self.has_opaque_rows && !self.journal.contains(commit.key) {
             return Ok(false);
         }
@@ -207,7 +225,9 @@ impl OpenTransactions {
         Ok(false)
     }
 
-    /// Plans the order of a transaction's changes, within the limits of the buffer.
+    /// Plans the order in which a transaction's changes are delivered, so that no two rows have the
+    /// same key meanwhile. The plan's memory counts towards the buffer's limit. If it does not fit,
+    /// the buffer is spilled to disk for a second attempt.
     pub(in crate::engine) fn plan_keys(
         &mut self,
         schema: &Schema,
