@@ -141,7 +141,7 @@ impl OpenTransactions {
         Ok(self.buffer.undo(row.transaction, &undo)?)
     }
 
-    /// Handles a ROLLBACK row that may follow only a rollback to a savepoint. The transaction ends
+    /// Handles a ROLLBACK row that might stem from a rollback to a savepoint. The transaction ends
     /// only if all of its changes were undone.
     pub(in crate::engine) fn partial_rollback(
         &mut self,
