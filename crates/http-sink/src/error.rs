@@ -12,7 +12,7 @@ use crate::deletes::COLLECTION_REMEDY;
 use crate::encode::decode;
 use crate::settings::{EVENTS_VERSION, MAX_REJECTIONS, RETRIED, SECRETS, URL};
 
-const KEPT: &str = "all records; the offsets do not advance past one that was not delivered";
+const KEPT: &str = "all records; the position does not advance past one that was not delivered";
 
 /// The code of the warnings that a receiver lacks changes.
 pub(crate) const RECEIVER_DIFFERS: &str = "WEBHOOK_COPY_DIFFERS";
@@ -78,7 +78,7 @@ pub(crate) fn rejects_all(origin: &str, status: StatusCode, count: u64) -> Conne
          keep skipping records: {patch}",
         patch = Action::set(MAX_REJECTIONS, "-1")
     );
-    stopped(what, remedy).keeping("all records that were not skipped before the task stopped")
+    stopped(what, remedy).keeping("all records that were not skipped before the webhook stopped")
 }
 
 fn stopped(what: String, remedy: String) -> ConnectorError {
@@ -108,7 +108,7 @@ pub(crate) fn bad_record(record: &LogRecord, why: &str) -> ConnectorError {
         ])
     );
     ConnectorError::stop("HTTP_SINK_RECORD_REJECTED", ErrorKind::Data, what, remedy)
-        .keeping("the record, which is still in its topic")
+        .keeping("the record, which is still in the log")
 }
 
 pub(crate) fn updates_rewritten() -> CodedWarning {

@@ -83,7 +83,7 @@ impl Stall {
             ),
         };
         let what = format!("the server is a replica, and {what}");
-        let reason = "committed changes do not arrive, although the connector looks idle";
+        let reason = "committed changes do not arrive, although the pipeline looks idle";
         Finding::new(Severity::Warning, code::STALLED, what, reason, remedy)
     }
 }

@@ -212,7 +212,7 @@ fn advise(
         warn,
         "binlog_row_image",
         "FULL",
-        "changes lack the columns that a statement did not set, and a partial JSON update stops the task",
+        "changes lack the columns that a statement did not set, and a partial JSON update stops the pipeline",
     );
     advice(
         note,
@@ -237,7 +237,7 @@ fn advise(
             retention.and_then(|it| Duration::try_from_secs_f64(it).ok()).map(|it| it.as_secs())
         }
     };
-    let purge_risk = "if the connector stops for longer than the server keeps its binary logs, it needs a new snapshot";
+    let purge_risk = "if the pipeline stops for longer than the server keeps its binary logs, it needs a new snapshot";
     if !facts.hosting.is_amazon() {
         // Elsewhere 0 means no limit. Azure then purges a file as soon as nobody reads it.
         if retention
@@ -266,7 +266,7 @@ fn advise(
 
     if !matches!(variables.get("gtid_mode"), "" | "ON") {
         let what = format!("gtid_mode is {}, not ON", variables.get("gtid_mode"));
-        let reason = "the connector cannot continue on a replica after a failover";
+        let reason = "the pipeline cannot continue on a replica after a failover";
         let remedy =
             facts.fix("gtid_mode", "ON", false).0 + "; it needs enforce_gtid_consistency=ON";
         findings.push(Finding::new(note, code::SETTING, what, reason, remedy));

@@ -39,7 +39,7 @@ pub(super) async fn check(
                     "MariaDB logs no rows for {}, because of transaction-precise system versioning",
                     joined(&tables)
                 ),
-                "a write to such a table stops the task, unless table.change.handling.mode is set",
+                "a write to such a table stops the pipeline, unless table.change.handling.mode is set",
                 exclusion_remedy(&endpoint.settings.filter, &tables),
             )
         }));

@@ -176,7 +176,7 @@ fn require_same(
     for SelectedName { name, argument } in matched {
         let Some(at) = remaining.iter().position(|own| own == argument) else {
             let what = format!(
-                "the connector cannot tell {kind} {name} from another {kind} with a similar name"
+                "the source cannot tell {kind} {name} from another {kind} with a similar name"
             );
             return Err(refused(what).remedy("choose both or neither, or rename one of them"));
         };

@@ -104,7 +104,7 @@ impl Checks<'_> {
         }
         if !partitions.is_empty() {
             operator.warn(&safe(format!(
-                "{VIA_ROOT} has no effect, because the connector did not create publication {name} or \
+                "{VIA_ROOT} has no effect, because Highwater did not create publication {name} or \
                  may not alter it; its own option decides whether each partition is a table in a lake"
             )));
         }

@@ -148,7 +148,7 @@ impl Picker<'_> {
                 matcher_of_entry.matches(&it.name) && !joining.contains(&it.name)
             };
             if let Some(other) = items.iter().find(is_other) {
-                return Err(format!("the connector cannot tell {name} from {}", other.name));
+                return Err(format!("the source cannot tell {name} from {}", other.name));
             }
             kept.push(entry);
         }

@@ -595,7 +595,7 @@ impl Stream {
     /// Returns a sentence about the streaming progress, for the task's status.
     pub(crate) fn activity(&self, watch: &Watch) -> String {
         if self.awaits_commit() {
-            return "the snapshot has been read; waiting for its offset to be stored".to_owned();
+            return "the snapshot has been read; waiting for its position to be stored".to_owned();
         }
 
         let slot = &self.settings.slot;

@@ -156,7 +156,7 @@ fn senders_finding(usage: &WalSenders, slot: Option<&Slot>) -> Option<Finding> {
             if slot.is_some() { Severity::Warning } else { Severity::Error },
             code::SENDERS_FULL,
             format!("{} of {} WAL senders are in use", usage.senders_used, usage.senders),
-            "the connector needs a WAL sender to read changes",
+            "the source needs a WAL sender to read changes",
             format!("{sql}; then restart PostgreSQL"),
         );
         Finding { sql: Some(format!("{sql};").into()), ..finding }
@@ -169,7 +169,7 @@ fn adapt_to_service(finding: &mut Finding, service: Service, usage: &WalSenders)
     finding.remedy = match &*finding.code {
         code::SLOT_AT_RISK => {
             let steps = service.set(Engine::Postgres, LIMIT, "-1", TakesEffect::AtOnce);
-            format!("check that the connector is running; and {steps}")
+            format!("check that the pipeline is running; and {steps}")
         }
         code::WAL_UNLIMITED => {
             let steps = service.set(Engine::Postgres, LIMIT, "51200", TakesEffect::AtOnce);
@@ -202,7 +202,7 @@ fn unlimited_retention_finding(retention: &WalRetention) -> Option<Finding> {
             Severity::Note,
             code::WAL_UNLIMITED,
             "max_slot_wal_keep_size is -1: an unread slot retains WAL without limit",
-            "a connector that is stopped for a long time can fill the server's disk; with a limit, the slot \
+            "a pipeline that is stopped for a long time can fill the server's disk; with a limit, the slot \
              is invalidated instead and a new snapshot is required",
             "decide which risk to accept; to set a limit: ALTER SYSTEM SET max_slot_wal_keep_size = '50GB'; \
              SELECT pg_reload_conf()",
@@ -215,8 +215,8 @@ fn publication_finding(settings: &Settings, statement: &str) -> Finding {
         Severity::Warning,
         code::PUBLICATION_DRIFT,
         format!("publication {} is missing captured tables: {statement}", settings.publication),
-        "changes to these tables are not captured until the connector runs this statement at its next check",
-        format!("{RESUME}, unless the connector is already running"),
+        "changes to these tables are not captured until Highwater runs this statement at its next check",
+        format!("{RESUME}, unless the pipeline is already running"),
     )
 }
 

@@ -30,7 +30,8 @@ pub(crate) async fn check(
 
     // Until the restore has ended, its tables can be missing, and their copies would be emptied.
     if catalog.is_being_restored().await? {
-        let what = "captured tables were dropped while pg_restore runs, so the connector waits for its end";
+        let what =
+            "captured tables were dropped while pg_restore runs, so Highwater waits for its end";
         return Err(ConnectorError::again(code::STALLED, ErrorKind::Source, what));
     }
 

@@ -255,7 +255,7 @@ pub(super) fn column_rule_warnings(settings: &Settings, inventory: &Inventory) -
                         "the replica identity of {} lacks a column of message.key.columns",
                         table.name
                     ),
-                    "a DELETE would have no record key, and stops the task",
+                    "a DELETE would have no record key, and stops the pipeline",
                     format!("ALTER TABLE {} REPLICA IDENTITY FULL", table.name.sql()),
                 )
             },

@@ -198,7 +198,7 @@ pub(crate) fn server_warnings(settings: &Settings, capacity: &Capacity) -> Vec<F
     let standby_lag = (settings.failover && !capacity.waits_for_standbys).then(|| {
         warning(
             "slot.failover is set, and synchronized_standby_slots is empty",
-            "the connector can get ahead of the standby, and must then start over after a promotion",
+            "the pipeline can get ahead of the standby, and must then start over after a promotion",
             "list the standby's physical slot in synchronized_standby_slots; SELECT pg_reload_conf()",
         )
         .about("synchronized_standby_slots")
@@ -229,7 +229,7 @@ pub(crate) fn stall(settings: &Settings, capacity: &Capacity) -> Option<Finding>
     } else {
         return None;
     };
-    let reason = "committed changes do not arrive, although the connector looks idle";
+    let reason = "committed changes do not arrive, although the pipeline looks idle";
     Some(Finding::new(Severity::Warning, code::STALLED, what, reason, remedy))
 }
 

@@ -58,7 +58,7 @@ fn retention(capacity: &Capacity) -> Vec<Finding> {
             }
             None => format!("ALTER SYSTEM SET {name} = '{wanted}'; SELECT pg_reload_conf()"),
         };
-        let reason = "a short outage of the connector invalidates the slot, and all tables must be copied again";
+        let reason = "a short outage of the pipeline invalidates the slot, and all tables must be copied again";
         let what = format!("{name} is only {found}");
         Finding::new(Severity::Warning, code::RETENTION_SHORT, what, reason, remedy).about(name)
     };

@@ -39,7 +39,8 @@ pub(super) async fn of_report(herder: &Herder, name: &str) -> Option<Finding> {
 fn of_sink(task: &Status) -> Option<Finding> {
     // A snapshot cannot fix a table that a record or an error has stopped.
     if let Some((what, remedy)) = fact(task, "table_failure").zip(fact(task, "table_remedy")) {
-        let effect = "readers get the table's last version, and the sink's offset does not advance";
+        let effect =
+            "readers get the table's last version, and the destination's position does not advance";
         return Some(Finding::new(
             Severity::Warning,
             "TABLE_STALE",
@@ -71,7 +72,7 @@ fn of_sink(task: &Status) -> Option<Finding> {
         fact(task, "warnings")?.clone(),
         "the target differs from the source until a snapshot of the whole table completes",
         format!(
-            "take a snapshot, {DISCARDS}, with the source connector's name: highwater snapshot SOURCE {}",
+            "take a snapshot, {DISCARDS}, with the pipeline's name: highwater snapshot SOURCE {}",
             tables.join(" ")
         ),
     ))

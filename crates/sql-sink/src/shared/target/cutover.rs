@@ -52,11 +52,11 @@ impl Target {
             }
             OwnCutover::None => {}
             _ if protection.is_promoted(&sink) => {
-                let what = "a promotion has stopped this connector, so applications may be using the target";
+                let what = "a promotion has stopped this destination, so applications may be using the target";
                 self.use_grant(&protection, what, KEEP_PROMOTED).await?;
             }
             _ => {
-                let what = "a cut-over has stopped this connector, so applications may be using the target";
+                let what = "a cut-over has stopped this destination, so applications may be using the target";
                 let advice = "run highwater cutover with --finish or --apply-changes";
                 self.use_grant(&protection, what, advice).await?;
             }

@@ -16,7 +16,7 @@ use crate::write::session::WriteSession;
 /// The time for which a schema's cut-overs are cached. Another pipeline's can come at any time.
 const MAX_AGE: Duration = Duration::from_secs(1);
 
-const ADVICE: &str = "point the connector at another database or table, or delete it";
+const ADVICE: &str = "point the destination at another database or table, or delete it";
 
 /// Checks tables against the target's cut-overs, which it caches.
 #[derive(Default)]
