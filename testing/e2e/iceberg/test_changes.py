@@ -5,7 +5,6 @@
 # suite: part=iceberg/changes-long only=.Long.,.FromMySql. skip=no_empty_moment,despite_kills full
 # suite: part=iceberg/changes-readers only=.Polars.,.ClickHouse. full
 
-import re
 
 from testing.e2e.iceberg.lake_test import LakeTest
 from testing.support import iceberg_readers as readers
@@ -63,7 +62,11 @@ class ClickHouse(Filters):
 class Long(LakeTest):
     def test_a_recreated_trail_is_not_skipped_as_old(self):
         self.sql(ITEMS)
-        self.cli(re.search(r"^Remove +(.*)", self.replicate(), re.MULTILINE)[1])
+        self.replicate()
+        # These commands leave the sink's position in the lake.
+        self.cli(["connector", "delete", self.sink])
+        self.cli(["connector", "delete", self.name, "--drop-slot"])
+        self.cli(["topic", "delete", self.name, "--yes"])
         self.sql("DELETE FROM items WHERE id > 5; UPDATE items SET n = 1")
         self.assert_mirrored()
 

@@ -46,6 +46,8 @@ class ReplicateTest(unittest.TestCase):
 
     def paste(self, label: str, printed: str, flags: str = "") -> str:
         [command] = re.findall(rf"^{label} +(.*)", printed, re.MULTILINE)
+        if label == "Remove":
+            command += " --yes"
         return self.shell(f"PGPASSWORD={PASSWORD} MYSQL_PWD={PASSWORD} {command} {flags}")
 
     def pair(self, *engines: str) -> tuple[Schema, Schema]:

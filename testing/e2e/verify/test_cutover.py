@@ -363,7 +363,8 @@ class Long(CutoverTest):
             flags += " --sink-set 'table.name.format=${source.table}'"
             printed = self.replicate(source, target, f"--until-caught-up {flags}")
             self.notes(source, target)
-            self.paste("Remove", printed)
+            self.shell(f"highwater connector delete {source.name}-sink")
+            self.shell(f"highwater connector delete {source.name} --drop-slot")
             self.assertIn("--sink-set", self.command("verify", source, target, "--recheck 0s --table-format t", 1))
             self.paste("Verify", printed, "--recheck 0s")
             target.run(f"UPDATE t SET {damage} WHERE id = 1")

@@ -60,6 +60,8 @@ class Replicate(ReplicateTest):
             self.assertEqual(target.run(f"SELECT id FROM {copy} ORDER BY id").split(), ["1", "3"])
             self.paste("Verify", printed)
         self.paste("Remove", printed)
+        if source.engine == "postgres":
+            self.assertEqual(source.run("SELECT count(*) FROM pg_publication"), "0")
         return source, target, copy
 
     def test_postgres_to_mysql(self):

@@ -13,7 +13,7 @@ use highwater_control::host::Permission;
 use highwater_control::kind::{Draft, Kinds, ReplicateOptions, Target};
 use highwater_control::operator::Operator;
 use highwater_control::server::{Server, url_flag};
-use highwater_control::text::{facts, plain, safe, shell_word};
+use highwater_control::text::{facts, safe, shell_word};
 use highwater_database::internal::reusing_sessions;
 use serde_json::Value;
 
@@ -126,7 +126,7 @@ impl Replication {
             StepExecutor::for_command(api, std::slice::from_mut(&mut self.requested.copy));
         if let Err(error) = reusing_sessions(Box::pin(executor.run(&plan_steps(&intent)))).await {
             return Err(if executor.has_begun {
-                self.with_removal_commands(api, error)
+                self.with_removal_command(api, error)
             } else {
                 error
             });
@@ -135,31 +135,23 @@ impl Replication {
         let mut lines = vec![("Status", format!("highwater status{}", url_flag(api)))];
         lines.extend(self.target().summary(api, self.draft()).await);
         lines.extend(self.verify_command().map(|command| ("Verify", command)));
-        lines.push(("Remove", self.removal_commands(api)));
+        lines.push(("Remove", self.removal_command(api)));
         lines.extend(self.requested.plan.left_out.iter().map(|what| ("Left out", what.clone())));
         Ok(self.summary(&facts(&lines)))
     }
 
     /// Adds to an error that both connectors remain, and how to remove them.
-    fn with_removal_commands(&self, api: &dyn Server, error: CommandError) -> CommandError {
+    fn with_removal_command(&self, api: &dyn Server, error: CommandError) -> CommandError {
         let kept = match error.kept.as_str() {
             "" => "both connectors".to_owned(),
             earlier => format!("{earlier}; both connectors"),
         };
-        error.kept(kept).removable_by(self.removal_commands(api))
+        error.kept(kept).removable_by(self.removal_command(api))
     }
 
-    /// Returns the commands that remove the pipeline.
-    fn removal_commands(&self, api: &dyn Server) -> String {
-        let Draft { name, sink, sink_config, .. } = self.draft();
-        let url_option = url_flag(api);
-        // For a source without a slot, the flag deletes the offset, which is useless without the trail.
-        let steps = [
-            format!("connector delete {sink}"),
-            format!("connector delete {name} --drop-slot"),
-            format!("topic delete {} --yes", shell_word(&plain(&sink_config["topics"]))),
-        ];
-        steps.map(|step| format!("highwater {step}{url_option}")).join(" && ")
+    /// Returns the command that removes the pipeline, with its slot and its publication.
+    fn removal_command(&self, api: &dyn Server) -> String {
+        format!("highwater pipeline delete {}{}", shell_word(&self.draft().name), url_flag(api))
     }
 
     fn summary(&self, commands: &str) -> String {
