@@ -5,7 +5,6 @@
 # suite: part=iceberg/changes-long only=.Long.,.FromMySql. skip=no_empty_moment,despite_kills full
 # suite: part=iceberg/changes-readers only=.Polars.,.ClickHouse. full
 
-
 from testing.e2e.iceberg.lake_test import LakeTest
 from testing.support import iceberg_readers as readers
 
