@@ -115,16 +115,18 @@ impl ShapedObjects {
         Candidate { name: name.to_owned(), sql: parts.join(";\n") }
     }
 
+    /// Decides when the copy gets each entry, if at all.
     fn schedule(&self, gaps: &CopyGaps) -> Schedule<'_> {
         let candidates: Vec<_> = self.entries.iter().map(|entry| self.candidate(entry)).collect();
         let mut left_out = gaps.left_out(&candidates);
         left_out.extend(self.with_users(&candidates, |entry| {
             entry.phase == DumpPhase::Never || REMOTE_KINDS.contains(&entry.kind.as_str())
         }));
-        let quoting = self.with_users(&candidates, |entry| {
+        // This step comes last, because it depends on which triggers are left out.
+        let revealing = self.with_users(&candidates, |entry| {
             self.is_revealing_trigger_function(entry, gaps, &left_out)
         });
-        left_out.extend(quoting);
+        left_out.extend(revealing);
 
         // A materialized view would keep the values that a later rule hides. An adapted view differs from
         // the source's, so every pass would replace it.
@@ -227,8 +229,8 @@ fn is_index_of(index: &DumpEntry, view: &DumpEntry) -> bool {
     relation.is_some_and(|(relation, _)| relation.replace('"', "") == name)
 }
 
-/// No definition can use an object that belongs to a table, such as a trigger, so that gets no name.
 fn mysql_candidate(object: &OtherObject) -> Candidate {
+    // No definition can use an object that belongs to a table, such as a trigger.
     Candidate {
         name: if object.table.is_some() { String::new() } else { object.name.clone() },
         sql: object.definition.clone(),
@@ -324,6 +326,7 @@ impl Copier {
             return Ok(self.original_tables().await?.losses(&self.settings.selection));
         };
         let others = self.source(&[]).await?.others;
+        // The copies may not exist yet, so the source's tables stand for them.
         let copies = self.original_tables().await?;
         Ok(self.plan_objects(objects, &copies, &others, &BTreeSet::new()).await?.omissions)
     }
@@ -409,9 +412,11 @@ impl Copier {
         let target =
             target_catalog(&self.settings, &mut CatalogSession::Separate(&mut session)).await?;
         let mut names = self.copy_names(&target)?;
+        // An object that uses a renamed table is already left out.
         names.retain(|table, _| self.settings.selection.copy_name(&table.to_string()).is_none());
 
-        // The rules affect none of the remaining objects. `new` would derive `has_column_rules` from them.
+        // The rules affect none of the remaining objects. `new` also sets `has_column_rules` from
+        // the sink's settings, so the flag is cleared afterwards.
         let mut translator = TableTranslator::new(&self.settings, [source, &target], &names, false);
         translator.has_column_rules = false;
         script.add_others(&translator, &kept, &[]);
@@ -427,7 +432,7 @@ impl Copier {
         others: &[OtherObject],
     ) -> Result<Script> {
         let mut copies = self.namesakes(session).await?;
-        // A column that was excluded after the first copy still exists.
+        // A column that was excluded after the first copy still exists, but must count as absent.
         for managed in runner.store().managed().await? {
             let name = copies.full_name(&managed.name);
             if let Some(copy) = copies.tables.iter_mut().find(|it| it.name == name) {
@@ -455,6 +460,7 @@ impl Copier {
         objects: &ShapedObjects,
         script: &Script,
     ) -> Result<()> {
+        // Only the views that Highwater created may be dropped.
         let mut state = runner.store().pipeline().await?;
         let preexisting = state.preexisting.iter().flatten().map(|name| format!("VIEW {name}"));
         let copied = &state.dumped - &preexisting.collect::<BTreeSet<_>>();
@@ -502,6 +508,7 @@ async fn drop_outdated_objects(
     session: &mut ReadOnlySession,
     script: &Script,
 ) -> Result<()> {
+    // This starts with all planned definitions, and loses those whose objects the target has.
     let mut missing: BTreeMap<_, _> =
         script.after.iter().map(|it| (ledger_id(&it.kind, &it.name), it.sql())).collect();
     let mut ledger = runner.store().ledger().await?;
@@ -519,6 +526,7 @@ async fn drop_outdated_objects(
         }
     }
 
+    // The caller creates these afterwards. Recording them first keeps them Highwater's in a crash.
     for id in missing.into_keys() {
         ledger.add_id(id);
     }

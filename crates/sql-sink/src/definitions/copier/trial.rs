@@ -1,4 +1,7 @@
 //! Finds the statements that the target would reject once the sink has stopped. Changes nothing.
+//!
+//! Triggers, rules and foreign keys can be *postponed* until then, because they would act on the
+//! sink's writes. A cut-over or a promotion tries them first, while the sink still runs.
 
 use highwater_connector::{Generation, Retry};
 
@@ -22,11 +25,11 @@ pub(super) async fn try_postponed(
                 None => syntax_error(target, change).await?,
                 denial => denial,
             },
-            (Engine::Postgres, "trigger" | "rule") => denial(target, &sql).await?,
+            (Engine::Postgres, "trigger" | "rule") => postgres_denial(target, &sql).await?,
             // The rows would be scanned under a lock that stops the sink.
             (Engine::Postgres, "foreign key") => {
                 let unvalidated = format!("{} NOT VALID", sql.trim_end().trim_end_matches(';'));
-                denial(target, &unvalidated).await?
+                postgres_denial(target, &unvalidated).await?
             }
             _ => None,
         };
@@ -38,7 +41,7 @@ pub(super) async fn try_postponed(
     Ok(())
 }
 
-/// Returns the target's rejection inside `Ok`, and fails only if the connection is unusable.
+/// Returns the target's rejection inside `Ok`. Fails only for an error that is worth a retry.
 fn rejection_of<T>(outcome: Result<T>) -> Result<Option<SinkError>> {
     match outcome {
         Err(error) if error.retry == Retry::Backoff => Err(error),
@@ -69,7 +72,7 @@ async fn syntax_error(target: &mut Target, change: &DdlChange) -> Result<Option<
 
 /// Runs PostgreSQL statements and rolls them back. Only a missing privilege counts, because another
 /// error can come from a lock, or from an object that is postponed too.
-async fn denial(target: &mut Target, sql: &str) -> Result<Option<SinkError>> {
+async fn postgres_denial(target: &mut Target, sql: &str) -> Result<Option<SinkError>> {
     target.execute("BEGIN").await?;
     let outcome = target.execute(format!("SET LOCAL lock_timeout = '200ms'; {sql}")).await;
     target.execute("ROLLBACK").await?;

@@ -1,5 +1,9 @@
 //! Finds the objects that come with a managed PostgreSQL service. A copy neither creates nor compares
 //! them, unless its server is not the vendor's and the customer's objects need them.
+//!
+//! The *vendor* runs the service, such as Supabase. Its objects are recognized by their owner and
+//! their place, such as one of the service's schemas. `vendor.sql` has the query. An object's
+//! *address* is `CATALOG:OID`, and is valid only in its own database.
 
 use std::collections::BTreeSet;
 
@@ -22,12 +26,12 @@ fn vendor_owners(service: Service) -> String {
     format!("{} OR rolsuper AND rolname <> current_user", service.role_condition("rolname"))
 }
 
-fn array<'a>(items: impl Iterator<Item = &'a str>) -> String {
+fn sql_array<'a>(items: impl Iterator<Item = &'a str>) -> String {
     let literals: Vec<_> = items.map(|item| Engine::Postgres.literal(item)).collect();
     format!("ARRAY[{}]", literals.join(", "))
 }
 
-/// Lists the objects that the roles with the condition `owners` have in the places of `service`.
+/// Lists the objects in the places of `service` whose owner meets the SQL condition `owners`.
 ///
 /// `selected` has tables as `SCHEMA.TABLE`. It only affects [`VendorObject::is_needed`].
 async fn list(
@@ -38,8 +42,8 @@ async fn list(
 ) -> Result<Vec<VendorObject>, Error> {
     let sql = include_str!("vendor.sql")
         .replace("{is vendor}", owners)
-        .replace("{schemas}", &array(service.schemas().iter().copied()))
-        .replace("{selected}", &array(selected.iter().map(String::as_str)));
+        .replace("{schemas}", &sql_array(service.schemas().iter().copied()))
+        .replace("{selected}", &sql_array(selected.iter().map(String::as_str)));
     let rows = session.rows(&sql).await?.into_iter().flat_map(<[String; 3]>::try_from);
     let objects = rows.map(|[address, identity, is_needed]| VendorObject {
         address,
@@ -49,7 +53,7 @@ async fn list(
     Ok(objects.collect())
 }
 
-/// Sets `is_vendors` in the items of the session's database.
+/// Sets `is_vendors` in those `items` of the session's database that come with its service.
 pub(super) async fn mark(
     session: &mut ReadOnlySession,
     items: &mut [DefinitionItem],
@@ -83,6 +87,7 @@ pub(crate) async fn uncopied_objects(
     }
 
     // After a move away from the target's vendor, the source has copies of that vendor's objects.
+    // They have other owners there, so they are found by their identity.
     if let Some(service) = target_service
         && !is_one_service
     {

@@ -1,5 +1,9 @@
 //! Follows hidden values across the calls of routines. No I/O. All SQL is in lower case.
 //!
+//! A *hidden value* is one that `where`, `columns` or `mask` keeps out of the copy. A definition is
+//! known by its position in the list. The *users* of a column are the definitions that can read or
+//! write it.
+//!
 //! A value and its column can be in different definitions in three ways:
 //!
 //! | The caller has | The routine has | Left out |

@@ -1,4 +1,7 @@
 //! Keeps comments out of a shaped copy, because free text can quote any value. No I/O.
+//!
+//! A copy is *shaped* if it has `where`, `columns`, `mask` or `rename`. It gets neither MySQL's
+//! `COMMENT` clauses nor the comments in the code of routines.
 
 use super::token_length;
 use crate::definitions::model::DefinedTable;
@@ -73,7 +76,8 @@ pub(super) fn is_sql(sql: &str) -> bool {
     language.is_none_or(|(_, rest)| rest.starts_with("sql") || rest.starts_with("plpgsql"))
 }
 
-/// Splits a PostgreSQL routine at the inner ends of the dollar quotes around its body.
+/// Splits a PostgreSQL routine into `[head, body, tail]`. The head ends with the dollar quote that
+/// opens the body, and the tail begins with the one that closes it.
 pub(super) fn body_of(definition: &str) -> Option<[&str; 3]> {
     let keyword = definition.find("AS $").or_else(|| definition.find("as $"))?;
     let quoted = &definition[keyword + "AS ".len()..];
@@ -144,6 +148,7 @@ fn code_length(engine: Engine, sql: &str) -> usize {
     if let Some(quote) = dollar_quote(sql) {
         sql[quote.len()..].find(quote).map_or(sql.len(), |end| end + 2 * quote.len())
     } else if sql.starts_with("E'") || sql.starts_with("e'") {
+        // A backslash escapes in such a text, as it does in MySQL's.
         1 + token_length(Engine::MySql, &sql[1..])
     } else {
         token_length(engine, sql)

@@ -32,7 +32,9 @@ pub(in crate::definitions) struct Candidate {
 
 /// The columns of one table that differ in its copy.
 struct TableGaps {
+    /// The table's name in the source, without its schema.
     table: String,
+    /// The columns that the copy does not have under any name.
     absent: Vec<String>,
     /// The source's names of the renamed columns, and of the table if it is renamed.
     renamed: Vec<String>,
@@ -50,7 +52,7 @@ pub(in crate::definitions) struct CopyGaps {
     absent_tables: BTreeSet<String>,
     tables: Vec<TableGaps>,
     renamed: Vec<RenamedTable>,
-    /// The enums that the copy has as domains.
+    /// The enums that the copy has as domains over text, because a label is a hidden value.
     enums: Vec<Prerequisite>,
     /// The tables' own clauses, which can pass a column to a routine.
     clauses: Vec<String>,
@@ -150,6 +152,7 @@ impl CopyGaps {
     fn needs_missing_name(&self, sql: &str) -> bool {
         let lower = searchable(sql);
         let needs_source_names = !self.follows_renames(sql);
+        // A column's name counts only in a definition that also names its table.
         let mut used = self.tables.iter().filter(|it| mentions(&lower, &it.table.to_lowercase()));
         mentions_any(&lower, &self.absent_tables)
             || used.any(|it| {

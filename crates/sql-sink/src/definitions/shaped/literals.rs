@@ -82,7 +82,7 @@ const OPENING: [&str; 21] = [
     "else", "if", "elsif", "elseif", "while", "loop", "begin", "declare", "return",
 ];
 
-/// The other tokens that can be between a column and that value.
+/// The tokens, other than those of `MATCHING`, that can be between a column and its value.
 const CONNECTING: [&str; 35] = [
     "&",
     "|",
@@ -253,7 +253,8 @@ pub(super) fn has_value(engine: Engine, sql: &str) -> bool {
     tokens(engine, sql).any(|token| is_constant(token) && !NEUTRAL.contains(&token))
 }
 
-/// Returns true if an index's key or condition can neither reject a mask nor quote a value.
+/// Returns true if an index's key or condition can neither reject a mask nor quote a value. It may
+/// have only names, casts to text, and calls of `TEXT_FUNCTIONS`.
 pub(super) fn accepts_any_text(engine: Engine, sql: &str) -> bool {
     let all: Vec<_> = tokens(engine, sql).collect();
     all.iter().enumerate().all(|(at, token)| {
@@ -275,6 +276,8 @@ pub(super) fn matches_with_value(engine: Engine, sql: &str, column: &str) -> boo
 }
 
 /// Returns true if `sql` matches `column` with a constant or a variable that `is_hidden`.
+///
+/// The value can follow the column, precede it, or be another argument of the same call.
 pub(super) fn matches_with(
     engine: Engine,
     sql: &str,

@@ -33,6 +33,7 @@ impl TableRules {
         rules
     }
 
+    /// Adds the rules that are written for one name. Later ones take precedence.
     fn add_written(&mut self, table: &DefinedTable, written: &TableShapeSpec) {
         // A table's own condition follows that of `*`, and replaces it.
         if let Some(Ok(condition)) = written.condition.as_deref().map(RowCondition::parse) {
@@ -93,11 +94,13 @@ impl DefinitionCatalog {
                 {
                     lost.push(("generation expression", format!("{name}.{}", column.name)));
                 }
+                // These are MySQL's other clauses of a column, which can include a check.
                 if is_masked && column.other_clauses.contains("CHECK (")
                     || rules.is_tested_value_in(self.engine, &column.other_clauses)
                 {
                     lost.push(("column clause", format!("{name}.{}", column.name)));
                 }
+                // Only a domain has a `base`, the type that the copy's column gets instead.
                 if is_masked && column.is_custom && !column.base.is_empty()
                     || domains.iter().any(|domain| domain.is_domain_of(column))
                 {
@@ -111,6 +114,7 @@ impl DefinitionCatalog {
             }
 
             for object in table.objects.iter().filter(|it| it.kind != ObjectKind::ForeignKey) {
+                // The last argument matters only for a foreign key, as its parent's rules.
                 if !rules.can_keep(self.engine, object, &rules)
                     && !rules.can_check_masks(self.engine, object)
                     || calls.contains(&object.definition)
