@@ -111,7 +111,7 @@ async fn ensure_offsets_topic(
     configs: &ConfigState,
     lost_offsets: &mut Vec<String>,
 ) -> Result<(), KafkaError> {
-    // A request that fails can still have created the topic, so its result alone could hide the loss.
+    // A failed request can still have created the topic, so its result alone could hide the loss.
     let was_missing = cluster.admin.describe_topic(topic).await?.is_none();
     let creation = topics::ensure_internal(&cluster.admin, topic).await;
 

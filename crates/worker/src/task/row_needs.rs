@@ -119,8 +119,11 @@ impl RowNeeds {
 /// One pass over a trail's records. No I/O.
 struct RecordSearch<'a> {
     needs: &'a RowNeeds,
+    /// Applies the sink's `where` to a record.
     shaper: TrailShaper,
+    /// All described versions of the tables, connected across renames.
     lineage: Lineage,
+    /// A cache of each version's other names.
     aliases: HashMap<TableKey, Aliases>,
     found: UnsuitableRecords,
 }
@@ -134,6 +137,7 @@ impl<'a> RecordSearch<'a> {
         Self { needs, shaper, lineage, aliases: HashMap::new(), found: UnsuitableRecords::new() }
     }
 
+    /// Notes the record's offset if it is unsuitable. A later record of its table replaces it.
     fn observe(&mut self, record: &LogRecord) {
         let LogRecord { offset, key, value, headers, .. } = record;
         let decoded = ChangeEvent::decode(*offset, key.as_deref(), value.as_deref(), headers);
@@ -146,12 +150,14 @@ impl<'a> RecordSearch<'a> {
         let key = TableKey { table: table.to_owned(), version };
         let Some(description) = self.lineage.description(&key) else { return };
         let needs = self.needs;
-        let is_unsuitable = needs.events_from.is_some_and(|start| is_change_before(start, record, &event))
-                || self.fails_filter(record, &event, &description)
-                || needs.whole_rows && lacks_new_values(&event, &description)
-                // A change is undecided if it lacks an old value that one of the rules tests.
-                || needs.rules.filters_values()
-                    && needs.rules.undecided(&event, self.aliases_of(&key)).is_some();
+        let precedes_start =
+            needs.events_from.is_some_and(|start| is_change_before(start, record, &event));
+        let is_unsuitable = precedes_start
+            || self.fails_filter(record, &event, &description)
+            || needs.whole_rows && lacks_new_values(&event, &description)
+            // A change is undecided if it lacks an old value that one of the rules tests.
+            || needs.rules.filters_values()
+                && needs.rules.undecided(&event, self.aliases_of(&key)).is_some();
         // The source must not read a table again for a sink that ignores it.
         if is_unsuitable && needs.may_receive(table, self.aliases_of(&key)) {
             self.found.insert(key.table, *offset);

@@ -1,4 +1,8 @@
 //! Pauses, resumes, stops and restarts connectors.
+//!
+//! A connector's *target state* is the one that an operator has asked for. A change writes it to
+//! the configuration topic, and each worker's runners act when they read the record. Only the
+//! restart of a single task is not written there.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -65,6 +69,7 @@ impl Lifecycle {
         Ok(())
     }
 
+    /// Returns the records that store a target state and its tasks. A stopped connector has none.
     fn target_records(&self, name: &str, target: TargetState) -> Vec<OutgoingRecord> {
         let topic = &self.shared.worker.configs_topic;
         match self.registry.plan(name) {
@@ -76,6 +81,7 @@ impl Lifecycle {
         }
     }
 
+    /// Waits until the connector has stopped on every worker. A timeout is not an error.
     async fn wait_until_stopped(&self, name: &str) {
         let stopped = async {
             let status = self.runners.watch(name);

@@ -59,8 +59,10 @@ impl ConnectorRemover {
     /// The connector does not exist, or the log fails.
     pub(crate) async fn delete(&self, name: &str) -> Result<(), Refusal> {
         let change_lock = self.config_log.lock_changes().await?;
-        // The slot is stored first, so that a crash cannot lose track of it.
+        // A replication slot outlives its connector. It is recorded before the deletion, so that a
+        // crash cannot lose track of it.
         Box::pin(self.leftovers.record_left_slot(name, &self.registry.properties(name)?)).await;
+        // The deletion removes the plan and the runner, so everything from them is taken first.
         let stop_timeout = self.lifecycle.stop_timeout(name);
         let plan = self.registry.plan(name);
         let topic = &self.shared.worker.configs_topic;
@@ -82,6 +84,8 @@ impl ConnectorRemover {
             self.work.wait_until_unassigned(name).await;
         };
         drop(tokio::time::timeout(stop_timeout, tasks_stopped).await);
+
+        // This follows the stop, because a sink's tasks commit offsets until they end.
         if let Ok(plan) = plan {
             Box::pin(self.leftovers.record_sink_offsets(&plan)).await;
         }
@@ -99,6 +103,7 @@ impl ConnectorRemover {
     pub(crate) async fn release(&self, name: &str) -> Result<Option<String>, Refusal> {
         self.lifecycle.set_target(name, TargetState::Stopped).await?;
         let _change_lock = self.config_log.lock_changes().await?;
+        // This fails if the connector is still stopping, or was resumed before the lock was taken.
         let plan = self.statuses.stopped_plan(name)?;
         let tasks = plan.readers().into_iter();
         // Release concurrently, because other changes are waiting for the lock.
@@ -109,6 +114,7 @@ impl ConnectorRemover {
         Ok((!released.is_empty()).then(|| released.join("; ")))
     }
 
+    /// Releases the resources of one source partition, with the current values of its secrets.
     async fn release_task(&self, planned: &Arc<SourcePipeline>) -> Result<Option<String>, Refusal> {
         let pipeline = planned.fresh(&self.shared.worker).await.map_err(Refusal::Connector)?;
         let offset = self.offsets.of_partition(&pipeline).await?;

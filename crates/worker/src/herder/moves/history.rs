@@ -1,4 +1,6 @@
 //! Records the moves of a connector's offsets, and lists them.
+//!
+//! A *move* is a change of offsets by an operator or a recovery, not by a task's own progress.
 
 use std::sync::Arc;
 
@@ -44,7 +46,8 @@ impl MoveLog {
     }
 
     /// Returns the record that adds an offset move to the connector's history, or no record if
-    /// `changes` is empty. The caller must hold the lock that serializes changes.
+    /// `changes` is empty. The caller writes the record. It must hold the lock that serializes
+    /// changes until then, so that two moves cannot get the same sequence number.
     pub(crate) async fn history_record(
         &self,
         name: &str,
@@ -62,7 +65,7 @@ impl MoveLog {
             None => describer.headline(&changes, describer.direction(&changes)) + ".",
         };
         let moved = Move {
-            sequence: moves.first().map_or(0, |last| last.sequence.saturating_add(1)),
+            sequence: moves.first().map_or(0, |newest| newest.sequence.saturating_add(1)),
             at_ms: jiff::Timestamp::now().as_millisecond(),
             who: options.who.clone(),
             reason: options.reason.chars().take(MAX_REASON).collect(),

@@ -50,6 +50,7 @@ impl BaselineTrails {
 /// The knowledge about one trail that its new consumers share.
 #[derive(Default)]
 pub(super) struct BaselineTrail {
+    /// The index of the trail's snapshots, as far as the trail has been read.
     pub(super) scan: TrailScan,
     pub(super) source: Option<Arc<TrailSource>>,
     /// The requests for baselines, by table.
@@ -66,6 +67,7 @@ pub(super) struct TrailSource {
     pub(super) pipeline: Arc<SourcePipeline>,
     pub(super) report: SourceTables,
     pub(super) ancestors: Ancestors,
+    /// The time at which `report` was requested. It shows nothing later for certain.
     pub(super) asked_at: Instant,
     pub(super) answered_at: Instant,
 }
@@ -131,6 +133,9 @@ impl BaselineTrail {
     /// Rules out the snapshots that begin before the last record of a table that is no longer
     /// captured. The consumer would get a copy of that table that is never updated, and its stored
     /// position cannot say which tables to hide.
+    ///
+    /// `wants` is the consumer's selection of tables. One that it accepts and `wanted` lacks is
+    /// unlisted. Such a table counts as new for `LISTING_TIME`, and as uncaptured after that.
     pub(super) fn avoid_uncaptured(
         &mut self,
         wanted: &mut BTreeMap<String, ReadState>,
@@ -165,7 +170,10 @@ impl BaselineTrail {
         }
     }
 
-    /// Counts a request for those of `tables` that are due, and returns them.
+    /// Counts a request for those of `tables` that are due, and returns them. The caller sends it.
+    ///
+    /// # Errors
+    /// A table still lacks a usable snapshot after `MAX_ATTEMPTS` requests.
     pub(super) fn take_due_requests(
         &mut self,
         source: &TrailSource,

@@ -68,12 +68,13 @@ impl ReaderSurvey {
 
     /// Returns true if a data stream reads the trail, or if the streams have not been loaded.
     async fn may_have_stream(&self, trail: &str) -> bool {
-        let slot = &self.shared.stream_check;
+        // The server sets this function once it has loaded its streams.
+        let stream_check = &self.shared.stream_check;
         let began = Instant::now();
-        while slot.get().is_none() && began.elapsed() < STREAMS_WAIT {
+        while stream_check.get().is_none() && began.elapsed() < STREAMS_WAIT {
             sleep(STREAMS_WAIT / 100).await;
         }
-        slot.get().and_then(std::sync::Weak::upgrade).is_none_or(|check| check(trail))
+        stream_check.get().and_then(std::sync::Weak::upgrade).is_none_or(|check| check(trail))
     }
 
     /// Returns true if a Kafka client's group has an offset or a member on the trail.
@@ -108,6 +109,7 @@ impl ReaderFacts for ReaderSurvey {
         timeout(CHECK_TIMEOUT, self.all_readers_apply_defaults(topic)).await.unwrap_or(false)
     }
 
+    /// Requests a repair of `table` for a sink that has met a default which it cannot apply.
     async fn replace_default(&self, sink: &str, topic: &str, offset: i64, table: &str) {
         let Ok(plan) = self.registry.plan(sink) else { return };
         if plan.sink().is_some_and(|pipeline| !applies_defaults(pipeline)) {
@@ -124,6 +126,7 @@ impl ReaderFacts for ReaderSurvey {
         others.iter().flat_map(|name| self.shared.active_topics.of(name)).collect()
     }
 
+    /// Returns the offset in `topic` of each running sink that has a reading task on this worker.
     fn sink_positions(&self, topic: &str) -> BTreeMap<String, i64> {
         let partition = TopicPartition::new(topic, 0);
         let mut positions = BTreeMap::new();
@@ -146,6 +149,7 @@ impl ReaderFacts for ReaderSurvey {
     }
 }
 
+/// A transform would not see the default, so a sink that has one needs the rows themselves.
 fn applies_defaults(sink: &SinkPipeline) -> bool {
     sink.connector.applies_defaults(&sink.config) && !sink.conversion.has_transforms()
 }

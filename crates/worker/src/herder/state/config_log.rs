@@ -3,6 +3,9 @@
 //! A record is applied in two steps, whichever worker wrote it. Reading it updates the registry at
 //! once and queues its effect. Applying the effect plans the connector, which can hang in the
 //! connector's code. Each step has its own lock, so that reading continues meanwhile.
+//!
+//! A *change* is a request that checks the state and then writes records. Only the group's leader
+//! makes changes, one at a time.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Weak};
@@ -29,6 +32,7 @@ pub(crate) struct ConfigLog {
     supervisor: Arc<Supervisor>,
     /// Serializes changes, as Kafka Connect's herder does.
     changing: tokio::sync::Mutex<()>,
+    /// The position in the topic. Held while records are read.
     tail: tokio::sync::Mutex<Replay>,
     /// The effects of the records that have been read but not yet applied, in log order.
     pending_effects: Mutex<VecDeque<Effect>>,
@@ -142,6 +146,8 @@ impl ConfigLog {
         }
 
         self.catch_up().await?;
+        // As a follower, this worker used the earlier leader's division into tasks. Now its own
+        // division counts, and replaces the stored one where they differ.
         let from_other_leader = self.registry.plans.divided_by_others();
         join_all(from_other_leader.iter().map(|name| self.registry.rebuild_plan(name))).await;
         let names = self.registry.names();

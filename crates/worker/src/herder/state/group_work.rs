@@ -1,4 +1,8 @@
 //! Tracks the work that the group's leader must assign, and the owners that it last chose.
+//!
+//! A unit of *work* is a connector or one of its tasks. At a rebalance, each worker *claims* the
+//! work that it has, and the leader gives it a new share. Work that moves is first given to nobody,
+//! so it can be claimed, and still run, without having an owner.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,6 +23,7 @@ pub(crate) struct Round {
 }
 
 impl Round {
+    /// Builds the record of a rebalance. Both maps are keyed by the id of the group's member.
     pub(crate) fn of(claims: &BTreeMap<String, Claim>, shares: &Assignments) -> Self {
         let claimed = claims.values().flat_map(|claim| claim.has.clone()).collect();
         let mut given = BTreeMap::new();
@@ -93,7 +98,8 @@ impl GroupWork {
         self.round.borrow().has_tasks_of(name)
     }
 
-    /// Waits until no other worker has a task of the connector.
+    /// Waits for a rebalance at which no worker had or received a task of the connector. Returns at
+    /// once on a worker that leads no group.
     pub(crate) async fn wait_until_unassigned(&self, name: &str) {
         drop(self.round.subscribe().wait_for(|round| !round.has_tasks_of(name)).await);
     }

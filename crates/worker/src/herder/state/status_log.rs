@@ -41,6 +41,7 @@ impl StatusLog {
             return;
         }
 
+        // Each store ignores the keys of the others.
         self.shared.statuses.send_modify(|statuses| status_store::apply(statuses, key, value));
         self.shared.events.logs.lock().apply(key, value);
         self.shared.active_topics.apply(key, value.is_some());

@@ -1,5 +1,8 @@
 //! Combines the local runners, the status topic and the other servers' reports into one status of
 //! each connector.
+//!
+//! A connector has one status for its *instance*, the connector itself, and one for each task. Each
+//! can run on another worker. *Freshness facts* are named texts that tell how current its data is.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -82,6 +85,7 @@ impl StatusView {
         Ok(ConnectorStatus { connector, tasks })
     }
 
+    /// Returns the status of work that no runner of this worker reports.
     fn known_from_topic(
         &self,
         work: &Work,

@@ -1,4 +1,8 @@
 //! Decides the desired state of each connector on this worker, and sends it to the runner.
+//!
+//! A *runner* starts and stops one connector's tasks. A *portion* is the part of a connector that
+//! is assigned to this worker. A *hold* keeps a started connector's tasks from running, so that a
+//! pipeline file's column exclusions apply before any record is read.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
