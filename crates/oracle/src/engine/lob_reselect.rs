@@ -101,6 +101,8 @@ impl<O: RecordOutput> Engine<O> {
 pub(super) struct LobQuery {
     columns: Vec<ColumnLayout>,
     key: Option<Vec<(ColumnLayout, String)>>,
+    /// Whether the change may have written one of `columns`.
+    has_written: bool,
 }
 
 /// Decides which values of a changed row must be queried, and adds them to the change.
@@ -147,7 +149,8 @@ impl Reselector {
         if columns.is_empty() {
             return Ok(None);
         }
-        Ok(Some(LobQuery { columns, key: key(version, &before, &after) }))
+        let has_written = columns.iter().any(|column| may_write(change, &after, column));
+        Ok(Some(LobQuery { columns, key: key(version, &before, &after), has_written }))
     }
 
     /// Adds the result of `query` to a change. Values that cannot be read remain marked as
@@ -159,17 +162,13 @@ impl Reselector {
         query: LobQuery,
         commit: Scn,
     ) -> Result<bool, Stopped> {
-        let LobQuery { columns, key } = query;
+        let LobQuery { columns, key, has_written } = query;
         let rows = key.as_deref().map(TableRows::Keyed).or_else(|| at_row_id(change));
         let row = match self.query_row(database, change, &columns, rows, commit)? {
             Reselected::Row(row) => row,
             Reselected::Gone => return Ok(true),
-            Reselected::Unreadable => {
-                let has_written =
-                    columns.iter().any(|it| change.lobs.iter().any(|lob| lob.column == it.name));
-                // Nothing is lost if an update wrote none of the unread values.
-                return Ok(change.verb == Verb::Update && !has_written);
-            }
+            // Nothing is lost if an update wrote none of the unread values.
+            Reselected::Unreadable => return Ok(change.verb == Verb::Update && !has_written),
         };
         for (column, value) in columns.into_iter().zip(row.values) {
             set_lob(change, column.name, value.into());

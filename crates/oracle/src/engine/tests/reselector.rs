@@ -58,3 +58,29 @@ fn expired_undo_loses_only_a_value_that_the_update_wrote() {
     let query = plan(&reselector, &change, false).unwrap();
     assert_eq!(reselector.reselect(&mut database, &mut change, query, Scn(200)), Ok(false));
 }
+
+#[test]
+fn expired_undo_loses_an_xml_document_under_any_of_its_names() {
+    let reselector = reselector();
+    let layouts =
+        layouts_with(ColumnLayout { type_name: "XMLTYPE".to_owned(), ..sample::column("DOC") });
+    let mut database = database_with("<a/>");
+    database.table = Err(error(1555, ErrorClass::SnapshotTooOld));
+    let mut in_pieces = update(SAME_KEY);
+    in_pieces.lobs.push(LobColumn {
+        column: "SYS_NC00003$".to_owned(),
+        value: LobValue::Unavailable,
+        last: in_pieces.at,
+    });
+
+    for (mut change, is_complete) in [
+        (update(SAME_KEY), true),
+        (update(r#""DOC" = '<a/>' where "ID" = '1'"#), false),
+        (update(r#""SYS_NC00003$" = '<a/>' where "ID" = '1'"#), false),
+        (in_pieces, false),
+    ] {
+        let query = reselector.plan(&layouts, &change, || false).unwrap().unwrap();
+        let result = reselector.reselect(&mut database, &mut change, query, Scn(200));
+        assert_eq!(result, Ok(is_complete), "{}", change.sql);
+    }
+}
