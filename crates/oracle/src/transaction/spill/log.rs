@@ -44,7 +44,7 @@ pub(crate) struct FrameLog {
 #[derive(Clone, Copy, Debug, Default)]
 struct BlockStart {
     offset: u64,
-    /// Index of the block's first change.
+    /// Number of changes before the block. A block may have only undos.
     change: u64,
 }
 
@@ -93,6 +93,7 @@ impl FrameLog {
 
     /// Adds an undo.
     pub(crate) fn push_undo(&mut self, undo: &Undo) {
+        self.start_block();
         let before = self.memory.len();
         encode_undo(undo, &mut self.tables, &mut self.memory);
         self.undos += 1;
@@ -256,5 +257,28 @@ impl Iterator for Frames<'_> {
 
     fn next(&mut self) -> Option<Self::Item> {
         self.next_frame().transpose()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Verb;
+    use crate::transaction::tests::buffer_model::{change, undo};
+
+    #[test]
+    fn a_long_rollback_is_divided_into_blocks() {
+        const ROW_ID: &str = "AAAR3qAAEAAAACXAA1";
+        let mut log = FrameLog::default();
+        log.push(&change(0, Verb::Insert, ROW_ID));
+        for number in 1..1000 {
+            log.push_undo(&undo(number, Verb::Delete, ROW_ID));
+        }
+
+        let sizes: Vec<usize> =
+            (0..log.blocks()).map(|block| log.marks(block).unwrap().len()).collect();
+        assert_eq!(sizes.iter().sum::<usize>(), 1000);
+        assert!(sizes.iter().all(|size| *size as u64 <= BLOCK_BYTES), "{sizes:?}");
+        assert!(log.numbers(1).is_empty());
     }
 }
