@@ -69,11 +69,16 @@ impl<O: RecordOutput> Engine<O> {
     /// its update creates it.
     fn may_lack_rows(&self, table: &TableName) -> bool {
         let name = table.to_string();
+        // Only `initial` guarantees a snapshot of the existing rows.
         self.settings.snapshot.mode != SnapshotMode::Initial
+            // The table's snapshot is running or queued.
             || self.snapshots.progress().wants(&name)
             || self.stream.progress.pending_snapshots().0.contains(&name)
+            // The table is newly captured and has not been read yet.
             || self.joins.is_joining(table)
+            // Rows changed without records, for example by DDL.
             || self.stale.contains(table)
+            // A row condition limits the table's snapshots.
             || self.schema.has_override(table)
     }
 
@@ -185,11 +190,12 @@ impl Reselector {
     ) -> bool {
         let key = &version.key.columns;
         let changed = after.iter().filter(|set| !before.contains(set)).map(|(name, _)| &**name);
-        let chosen_keys = &self.settings.output.debezium.options.columns;
+        let changes_table_key = changed.clone().any(|name| key.iter().any(|column| column == name));
+        // `message.key.columns` can put other columns in the record key.
+        let column_rules = &self.settings.output.debezium.options.columns;
+        let changed_message_key = column_rules.key(&version.table.without_pdb(), changed);
 
-        !key.is_empty()
-            && !changed.clone().any(|name| key.iter().any(|column| column == name))
-            && chosen_keys.key(&version.table.without_pdb(), changed).is_none()
+        !key.is_empty() && !changes_table_key && changed_message_key.is_none()
     }
 
     /// Reads the columns that an insert lacks because it was made from an update. Consumers have
@@ -251,6 +257,7 @@ impl Reselector {
     ) -> Result<Reselected, Stopped> {
         let Some(rows) = rows else { return Ok(Reselected::Unreadable) };
         let large_max_bytes = self.settings.lobs.max_bytes;
+        // `rule!` evaluates the left of `=>`. Only mutation tests use the right.
         let as_of = rule!("reselect.commit", commit => commit.previous());
         let read = TableRead { table: &change.table, as_of, columns, large_max_bytes, rows };
         database.query(|session| read_single_row(session, &read))

@@ -8,7 +8,8 @@ use crate::TransactionKey;
 pub struct Released(Vec<TransactionKey>);
 
 impl Released {
-    /// Maximum number of transactions kept. The oldest is evicted first.
+    /// Maximum number of transactions kept, because the list is stored in every offset. The oldest
+    /// is evicted first. Its discard was reported, but its COMMIT would no longer stop the task.
     pub const LIMIT: usize = 256;
 
     /// Adds a transaction.
@@ -17,6 +18,7 @@ impl Released {
             return;
         }
         if self.0.len() == Self::LIMIT {
+            // `rule!` evaluates the left of `=>`. Only mutation tests use the right.
             self.0.remove(rule!("ledger.oldest", 0 => Self::LIMIT - 1));
         }
         self.0.push(key);

@@ -32,6 +32,8 @@ impl Progress {
         change: impl FnOnce(&mut Starts) -> T,
     ) -> T {
         let stored = &mut self.base().snapshot_starts;
+        // Only this function writes the field, so only an edited offset can have invalid JSON. A
+        // snapshot without a start writes no tombstones.
         let mut starts: Starts =
             stored.as_deref().and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
         let result = change(&mut starts);
