@@ -35,8 +35,9 @@ pub(crate) struct Header {
     /// Whether a signal has paused the incremental snapshot jobs.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_paused: bool,
-    /// Whether the trail's very first snapshot is running, and may be copied directly. A later one
-    /// must reach the readers that the trail has by then.
+    /// Whether the first snapshot of the trail (the topic with all tables' records) is running, and
+    /// may send rows straight to sinks instead of through the trail; see [`highwater_cdc::direct`].
+    /// A later snapshot must reach the readers that the trail has by then.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_direct: bool,
     /// The prefix of table ids. It is stored, so that ids survive an upgrade of the server.
@@ -80,6 +81,7 @@ pub(crate) struct ColumnState {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) former_name: Option<String>,
     pub(crate) type_oid: u32,
+    /// The id of the transaction that last changed the column's definition.
     pub(crate) version: u32,
     /// The highest label OID of the column's enum type, and a hash of the labels. Used to detect
     /// renamed labels; see [`Inventory::label_digest`].
@@ -147,6 +149,8 @@ pub(crate) struct TableState {
     pub(crate) is_guarded: bool,
     /// The file number of the table's data file, which a rewrite changes.
     pub(crate) file: u32,
+    /// The OID of the table's TOAST table, or 0 if there is none. A rewrite by `ALTER TABLE` changes
+    /// it, and `TRUNCATE` does not.
     pub(crate) toast: u32,
     /// Whether the table is known to have been empty ever since its data file was created.
     pub(crate) is_empty: bool,
@@ -155,8 +159,11 @@ pub(crate) struct TableState {
     pub(crate) last_column: i16,
     /// The numbers of the key's columns, in ascending order.
     pub(crate) key: Vec<i16>,
-    /// Whether this partition, which has no key, has had a replica identity. Its withdrawal from the
-    /// publication can take several checks.
+    /// Whether this partition, which has no key, has or once had a replica identity.
+    ///
+    /// PostgreSQL rejects `UPDATE` and `DELETE` on a published partition that has lost its identity,
+    /// so the connector removes it from its own publication. That can take several catalog checks.
+    /// A partition that never had an identity stays published, because it may receive only inserts.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) had_identity: bool,
     /// The transaction in which the table first appeared in the replication stream. Cleared once a
@@ -184,8 +191,8 @@ pub(crate) struct TableState {
     pub(crate) doubt: Option<Doubt>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) used_labels: Vec<UsedLabel>,
-    /// The name outside the include list to which consumers have followed the table since the last
-    /// catalog check.
+    /// The table's new name, if it was renamed to a name outside the include list since the last
+    /// catalog check, and consumers applied the rename without a snapshot (`consumers.follow.ids`).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) followed_to: Option<TableName>,
 }
@@ -201,6 +208,7 @@ impl TableState {
             former_name: None,
             type_oid: it.type_oid,
             version: it.version,
+            // The highest possible OID limit includes every label.
             labels: inventory.label_digest(it.type_oid, u32::MAX),
             root_number: Some(inventory.number_in_root(table, it)).filter(|n| *n != it.number),
             computed_from: it.computed_from.clone(),
@@ -250,6 +258,9 @@ impl TableState {
     }
 
     /// Returns the OID of the topmost partitioned table above this table, or its own `oid`.
+    ///
+    /// A partition stored by Highwater 0.2.0 counts as its own root until the next catalog check.
+    /// Its stored columns have no `root_number`, so they must not be taken for the real root's.
     pub(crate) fn root(&self, oid: u32) -> u32 {
         self.places.last().map_or(oid, |place| place.parent)
     }
