@@ -42,16 +42,22 @@ pub(super) async fn apply(
         // A refusal offers at most one change. Each is stored only once, so the loop ends.
         match error.details.in_place.clone() {
             Some(change) if is_accepted(request, &change) && !stored.contains(&change) => {
-                Box::pin(store(context, &change)).await?;
+                let result = Box::pin(store(context, &change)).await;
+                result.map_err(|error| with_changes_kept(error, &stored))?;
                 stored.push(change);
             }
             _ if stored.is_empty() => return Err(with_file_remedy(context, request, error)),
-            _ if error.details.is_unchanged => {
-                return Err(error.kept("the stored pipeline, apart from the changes in place"));
-            }
-            _ => return Err(error),
+            _ => return Err(with_changes_kept(error, &stored)),
         }
     }
+}
+
+/// Corrects an error's claim that nothing was changed, if changes were `stored` before it.
+fn with_changes_kept(error: CommandError, stored: &[InPlaceChange]) -> CommandError {
+    if stored.is_empty() || !error.details.is_unchanged {
+        return error;
+    }
+    error.kept("the stored pipeline, apart from the changes in place")
 }
 
 fn is_accepted(request: &FileRequest, change: &InPlaceChange) -> bool {
@@ -95,6 +101,16 @@ pub(super) fn with_file_remedy(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_error_after_a_stored_change_does_not_claim_that_nothing_was_changed() {
+        let first = with_changes_kept(CommandError::usage("rejected"), &[]);
+        assert!(first.details.is_unchanged);
+
+        let later = with_changes_kept(CommandError::usage("rejected"), &[InPlaceChange::default()]);
+        assert!(!later.details.is_unchanged);
+        assert_eq!(later.kept, "the stored pipeline, apart from the changes in place");
+    }
 
     #[test]
     fn a_change_that_can_reveal_values_also_needs_consent() {
