@@ -3,8 +3,11 @@
 //! A step lists the source's tables, and compares a few of them whole, as `verify` does. A
 //! difference is confirmed only if further comparisons find it too, each after the target has
 //! passed a barrier. The target then has every change that was committed before the barrier was
-//! requested. A difference that does not repeat is unsettled: the row counts as neither equal nor
-//! different.
+//! requested. A row that keeps changing, or differs in another way than before, is unsettled: it
+//! counts as neither equal nor different.
+//!
+//! A pass is the comparison of one table, and a round gives each table a pass. `Pace` has the sink's
+//! `audit.*` settings, whose interval decides when a table is due again.
 //!
 //! The ledger stores each table's result. The meter counts the time for which the audit keeps
 //! databases busy: `wait` leaves the time of a future out, and `charged` adds an estimate. A
@@ -160,6 +163,8 @@ impl<S: AuditServer> WholeTableStep<'_, S> {
             return Err(Hindrance::Obstacle(format!("there are more than {MAX_TABLES} tables")));
         }
 
+        // The settings select tables, but the source reports which it really captures. It does not
+        // capture an unpublished table, for example.
         let captured = self.observation.captured.tables.clone().unwrap_or_default();
         let mut exempt = BTreeMap::new();
         for name in scope::uncaptured_tables(&pipeline.source, &selected, &captured) {
@@ -167,7 +172,9 @@ impl<S: AuditServer> WholeTableStep<'_, S> {
         }
 
         let selected = scope::captured_tables(selected, &all, &captured);
-        let exemptions = scope::exemptions(&selected, &captured, &[]);
+        // This step does not read the publication's filters, so only stale tables get an exemption.
+        let partly_published = &[];
+        let exemptions = scope::exemptions(&selected, &captured, partly_published);
         let stops = self.meter.wait(table_stops(api, &pipeline.sink.name)).await?;
         let documents = DocumentOutline::of_sink(&pipeline.sink.config);
         let mut compared = BTreeMap::<_, Vec<_>>::new();
@@ -249,6 +256,7 @@ impl<S: AuditServer> WholeTableStep<'_, S> {
 
         // A row that keeps changing must get the time that a change needs to reach the target.
         let recheck = MIN_RECHECK + began.elapsed() * 2;
+        // `None` depends only on `self.observation`, with which `run` has already got a session.
         let Some(session) = self.open_source().await? else { return Ok(()) };
         for (name, later) in self.compare(session, tables, &names, recheck).await? {
             let earlier = findings.remove(&name).unwrap_or_default();
@@ -278,6 +286,7 @@ impl<S: AuditServer> WholeTableStep<'_, S> {
 
         let table = tables.compared.get(name).and_then(|members| members.first());
         if let (Some(difference), Some(table)) = (&mut ledger.table(name).difference, table) {
+            // The target's name is not known here, so the source's name is used for both.
             let report = difference.as_report(&table.name, &table.name);
             difference.remedy = remedy(&self.observation, &tables.all, &tables.stops, &report);
         }
@@ -289,6 +298,8 @@ fn begin_passes(ledger: &mut Ledger, pace: Pace) -> Vec<String> {
     let due = ledger.due(pace, now(), TABLES_PER_STEP);
     for (name, work) in &due {
         let entry = ledger.table(name);
+        // The table moves to the end of the queue. Its `work` is a scan or a recheck of known rows,
+        // and both need a whole pass here.
         entry.visit(*work, now());
         entry.begin_whole_pass(now());
     }
@@ -324,7 +335,8 @@ impl WholeTables {
 
         for report in reports {
             finding.add(report);
-            // The pipeline's own exclusions are intended. Any other column was left out by the target.
+            // `comparison.unchecked` has sentences about all tables, so the column comes from the
+            // report. The pipeline's own exclusions are intended. The target has left out any other.
             let mut ignored = report.ignored_columns.iter();
             if !comparison.unchecked.is_empty()
                 && let Some(column) = ignored.find(|it| !self.options.ignores(&report.source, it))
@@ -365,6 +377,7 @@ impl TableFinding {
                 key: row.key.iter().map(|(_, value)| value.clone().unwrap_or_default()).collect(),
                 kind,
                 columns: row.columns.clone(),
+                // The ledger sets these when it stores the row, and when a repair is requested.
                 confirmed_at: 0,
                 is_requested: false,
             });
@@ -377,6 +390,9 @@ impl TableFinding {
     }
 
     /// Keeps the differences that the `earlier` comparison has found too. The others count as unsettled.
+    ///
+    /// A row that only `earlier` lists is forgotten. Either it is equal now, or this comparison is
+    /// incomplete. It then has an error, or confirmed or unsettled rows, so the table does not match.
     fn confirming(mut self, earlier: &Self) -> Self {
         let found = self.range.confirmed.len();
         self.range.confirmed.retain(|row| earlier.range.confirmed.contains(row));

@@ -1,6 +1,12 @@
 //! `--source-lost`: returns to the old database when the new one's server is gone.
 //!
 //! The pipeline is a way back, so its source is the new database and its target the old one.
+//!
+//! The marker in the old database records the progress, so that the command can be repeated:
+//!
+//! - It is final once the sink is stopped for good, by `Fence` or by an interrupted ordinary return.
+//! - `Fence` sets `lost_source`. The operator has then consented, and is not asked again.
+//! - `Release` sets `Phase::Done`, after which applications may use the old database.
 
 use std::time::Duration;
 
@@ -54,10 +60,13 @@ impl CutoverRun<'_> {
             format!("highwater pipeline delete {} --force{}", shell_word(name), url_flag(self.api));
         decision::refuse_fallback(pipeline, &self.options, &finish)?;
 
-        let readers = visible_topology(self.api, connectors, &[&pipeline.sink.name]).await?;
+        // Two kinds of destination may have more changes than the old database: those that read the
+        // lost one through their own source, and the other readers of this pipeline's trail.
+        let topology = visible_topology(self.api, connectors, &[&pipeline.sink.name]).await?;
         let mut possibly_ahead = along::moved_destinations(self.api, name).await?;
-        possibly_ahead.extend(readers.readers(&pipeline.trail()).map(|it| it.name.clone()));
+        possibly_ahead.extend(topology.readers(&pipeline.trail()).map(|it| it.name.clone()));
 
+        // The sink may have written since any other marker. `fence` sets the offset of a new one.
         let stored = stored.filter(Marker::is_final);
         let mut marker = stored.unwrap_or_else(|| self.first_marker(pipeline, 0));
         let steps = plan_fallback(&marker);
@@ -137,6 +146,7 @@ impl CutoverRun<'_> {
             .remedy("run this command again with --yes"))
     }
 
+    /// Returns the target's own steps. Only SQL targets can have a way back, and all have these.
     fn fallback_target(&mut self) -> Result<&mut dyn FallbackTarget> {
         let unsupported = || refused("this target needs its source", "omit --source-lost");
         self.databases.fallback().ok_or_else(unsupported)
@@ -216,8 +226,9 @@ impl CutoverRun<'_> {
         let returned =
             along::return_without_source(self.api, &self.kinds, self.log, pipeline, &old);
         match Box::pin(returned).await {
+            // All of them read the old database now.
             Ok(true) => return Ok(()),
-            // A rename could reveal hidden values, and the warning has been given.
+            // They stay because a rename could reveal hidden values. The warning has been given.
             Ok(false) => {}
             Err(error) if self.log.accepts(STRANDED) => self.log.warn(&format!(
                 "the other destinations stay with the lost database: {}",
@@ -225,6 +236,8 @@ impl CutoverRun<'_> {
             )),
             Err(error) => return Err(with_accept_remedy(error, STRANDED)),
         }
+
+        // Their pipelines still read the lost database, and record that the applications have left it.
         self.announce_return(marker).await
     }
 }

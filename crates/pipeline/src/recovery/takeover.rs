@@ -269,7 +269,8 @@ pub async fn take_over_file(api: &dyn Server, file: &FileRequest, consent: Conse
     consent.ask(api)?;
     send("apply", &spec).await?;
     if has_slot {
-        // The permission to replace the slot is for one start only.
+        // The permission to replace the slot is for one start only. After an interruption here, the
+        // file's next apply removes it. It has no effect on a source that has stored an offset.
         spec.source.settings.remove(ADOPT);
         send("apply", &spec).await?;
     }

@@ -103,6 +103,7 @@ impl FileTerms {
             return FileEdit { lines: lines::of_settings(settings), ..self.edit(instruction) };
         }
 
+        // No remedy patches an address together with other settings.
         let mut edit = if settings.iter().any(|it| lines::is_address(&it.key)) {
             self.edit(format!("change `url:` of {} in {path}", self.describe(connector)))
         } else {

@@ -63,23 +63,40 @@ pub(crate) struct Range {
     pub(crate) is_last: bool,
 }
 
-/// Returns each side's number of rows in a range, and their checksum.
+/// The summary of a range in one database.
+#[derive(Default, PartialEq, Eq)]
+struct Checksum {
+    rows: u64,
+    /// The sum of the rows' hashes. It is text, because a database's sum can exceed 64 bits.
+    sum: String,
+}
+
+impl Checksum {
+    /// Reads the result of a checksum query.
+    fn from_row(row: &[Option<String>]) -> Self {
+        let fields = texts(row);
+        Self { rows: count(&fields), sum: fields.get(1).cloned().unwrap_or_default() }
+    }
+}
+
+/// Returns the checksums of a range in the source and the target, of at most `limit` rows each.
 async fn checksums(
     databases: &mut [Database; 2],
     pair: &Pair,
     range: Selection<'_>,
     limit: u64,
-) -> Result<[Vec<String>; 2], Error> {
+) -> Result<[Checksum; 2], Error> {
     if !pair.has_hashes() {
         let hash = shared_hash(databases).await?;
-        let keep = |sum: &mut Vec<String>, row: Fields| *sum = texts(&row);
+        let keep = |sum: &mut Checksum, row: Fields| *sum = Checksum::from_row(&row);
         return both(databases, pair, |it| it.checksum(range, limit, hash), keep).await;
     }
 
+    // A column has the mask `hash`, which only this process can apply, so the rows are summed here.
     let sides = both_hashes(databases, pair, range, limit).await?;
     Ok(sides.map(|side| {
         let sum = side.sums.iter().map(digest).fold(0, u64::wrapping_add);
-        vec![side.rows.to_string(), sum.to_string()]
+        Checksum { rows: side.rows, sum: sum.to_string() }
     }))
 }
 
@@ -110,6 +127,8 @@ impl Cursor {
         let lead = usize::from(self.is_target_leading);
         self.shrink_to(limits.rows);
         for replans in 0..=MAX_REPLANS {
+            // `last` is the key at which the range ends. It is `None` if fewer rows remain, and the
+            // range then has no upper bound.
             let sql = pair.sides[lead].boundary(self.after.as_ref(), self.rows);
             let last = databases[lead].rows(&sql).await?.pop();
             if last.is_some() && last == self.after {
@@ -124,9 +143,10 @@ impl Cursor {
             let sums = checksums(databases, pair, range, limit).await?;
             self.adapt(began.elapsed(), limits);
             let mut hashes = None;
-            if sums[0] != sums[1] || count(&sums[lead]) >= limit {
-                self.has_unread |= count(&sums[1 - lead]) >= limit;
+            if sums[0] != sums[1] || sums[lead].rows >= limit {
+                self.has_unread |= sums[1 - lead].rows >= limit;
                 // Once the other side needs its own scan, only the keys of this one matter.
+                // `hashes_by_key` reads the leading side's range, and looks its keys up in the other.
                 let sides = match self.has_unread {
                     false => both_hashes(databases, pair, range, limit).await,
                     true => hashes_by_key(databases, pair, lead, (range, limit)).await,
@@ -138,7 +158,7 @@ impl Cursor {
                 self.has_unread |= sides[1 - lead].rows >= limit;
                 hashes = Some(sides);
             }
-            let rows = if lead == 0 { count(&sums[0]) } else { 0 };
+            let rows = if lead == 0 { sums[0].rows } else { 0 };
             return Ok(Range { rows, hashes, is_last: self.move_past(last) });
         }
         Err(databases[lead].session.unusable("the key does not divide the table into ranges"))

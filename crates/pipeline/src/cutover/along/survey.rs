@@ -82,6 +82,8 @@ impl CutoverRun<'_> {
             return Ok(Some(format!("the new database was filled under the setting {key}")));
         }
 
+        // The handover patches the source, and each sink that reads definitions from the source's
+        // database through `schema.source.url`. The plan of an empty patch shows whether it may.
         let patched = readers.iter().filter(|it| it.reads_definitions()).map(|it| &it.name);
         for name in patched.chain([&source.name]) {
             let plan: EditPlan =
@@ -109,6 +111,7 @@ impl CutoverRun<'_> {
             return Ok(Some(cause.to_owned()));
         }
 
+        // `&()` is an operator that prints nothing and asks for no password.
         let old_session = old.connect(&(), self.options.statement_timeout).await?;
         let mut new_session = new.connect(&(), self.options.statement_timeout).await?;
         let format = TABLE_FORMATS.iter().find_map(|key| pipeline.sink.config[key].as_str());
@@ -133,6 +136,8 @@ impl CutoverRun<'_> {
             }
             reader.obstacle = (!causes.is_empty()).then(|| listed(&causes));
         }
+        // The source stays if every reader has an obstacle, or if a stream has one. The new database
+        // then needs no check.
         if !can_move(readers) {
             return Ok(None);
         }
@@ -140,7 +145,8 @@ impl CutoverRun<'_> {
         let mut trial = settings_at(&self.kinds, &present, &new)?;
         trial.extend(["name", TRAIL].map(|key| (key.to_owned(), TRIAL_NAME.to_owned())));
         trial.extend(sink_reference(&pipeline.sink, &new).map(|it| (PASSWORD.to_owned(), it)));
-        // The handover drops the old slot first, which frees its name.
+        // On one server the old slot still has the name, which the handover frees by dropping it. The
+        // check therefore uses another name, unless the source expects its slot (`slot.adopt=stream`).
         if old_session.server == new_session.server && !adopts_position(&source.config) {
             trial.entry(SLOT.to_owned()).and_modify(|name| TRIAL_NAME.clone_into(name));
         }
@@ -177,7 +183,8 @@ impl CutoverRun<'_> {
         trial: &Settings,
         readers: &[TrailReader],
     ) -> Result<Option<String>> {
-        let checked = configs::check(self.api, TRIAL_NAME, &json!(trial), true).await;
+        let connects = true;
+        let checked = configs::check(self.api, TRIAL_NAME, &json!(trial), connects).await;
         let ready = checked
             .and_then(|all| prerequisites_of("new database", &all.unwrap_or_default(), RETRY));
         let Err(error) = ready else { return Ok(None) };
@@ -205,6 +212,8 @@ pub(super) async fn read_catalog(
     decode(&report.unwrap_or_default())
 }
 
+/// Records the columns that the source excludes. If it hashes any column, each column that it masks or
+/// truncates counts as lacking in the new database, because a description does not name the mask.
 fn add_hidden_columns(
     coverage: &mut DatabaseCoverage,
     source: &Settings,

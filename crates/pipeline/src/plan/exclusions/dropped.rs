@@ -6,6 +6,9 @@
 //! A part is the source or a copy, and its lists are `tables`, `exclude_tables` and `exclude_columns`. The
 //! descriptions (`versions`) are every version of each table that the source has recorded. A list withholds
 //! the tables and columns of those versions that it keeps from the part.
+//!
+//! The caller takes `Removal::all`, keeps the entries that match nothing in the database, waits for a barrier,
+//! and then calls `DroppedNames::add`.
 
 use std::collections::BTreeSet;
 
@@ -56,7 +59,8 @@ impl Removal {
     pub(crate) fn all(name: &str, changes: &Changes<'_>) -> Vec<Self> {
         let mut all = Vec::new();
         if let Some(mut source) = Self::of(name, &changes.source) {
-            // A source does not describe the tables that it leaves out.
+            // A source stops describing a table that leaves its `tables`, so such an entry needs
+            // consent. For its `exclude_tables`, the database's catalog is the proof.
             source.entries.tables.clear();
             all.push(source);
         }
@@ -69,6 +73,7 @@ impl Removal {
         }
 
         // Some sources can read dropped values again under new ids. Only the names hide those, so they stay.
+        // `form` is `None` if the kind of source is unknown.
         if changes.form.is_none_or(|form| form.kind().can_reread_dropped_values()) {
             for removal in &mut all {
                 removal.entries.columns.clear();
@@ -85,6 +90,8 @@ impl Removal {
     /// Returns the entries that `change` removes, as the source's. Returns `None` for a new part.
     fn of(part: &str, change: &Change) -> Option<Self> {
         let stored = change.before.clone()?;
+        // `list_keys(None)` has the common keys. A source's list under a key of its own, such as
+        // Oracle's `cdc.tables.exclude`, is left to the plan.
         // `missing_from(a, b)` returns the patterns of `b` that `a` lacks.
         let [mut tables, exclude_tables, mut columns] = list_keys(None)
             .map(|key| missing_from(&entries_of(&change.after, key), &entries_of(&stored, key)));
@@ -108,6 +115,10 @@ impl Removal {
     }
 
     /// Forgets the entries that match an existing table or column, described or not.
+    ///
+    /// `existing` has only captured tables, so the caller must also check the source's `exclude_tables`
+    /// against all tables. A column's `tables` are the spellings of its table's name, and of the names
+    /// of the partitioned tables above it.
     pub(crate) fn retain_absent(&mut self, existing: &[CapturedColumn]) {
         let tables: BTreeSet<_> = existing.iter().flat_map(|column| &column.tables).collect();
         for list in [&mut self.entries.tables, &mut self.entries.exclude_tables] {
@@ -147,7 +158,9 @@ impl Removal {
         }
 
         if self.is_of_source() {
-            // An excluded table has no description. It is absent, and the source has caught up since.
+            // An excluded table has no description. The caller has found it absent, and the source has
+            // caught up since. An excluded column is described only as hidden, so `have_ended` looks for
+            // the pattern among the hidden columns, whereas `are_dropped` takes ids.
             let has_ended =
                 key == EXCLUDED_TABLES || drops.have_ended(&compiled(std::slice::from_ref(entry)));
             return has_ended.then_some(shortened);
