@@ -39,8 +39,8 @@ struct TaskRun<T> {
     requester: Option<JoinHandle<()>>,
     /// Each run has its own channel, so that a late report cannot reach the next run.
     progress: watch::Receiver<Progress>,
-    /// Whether the worker has more records than fit into the queue. If so, a commit that is waiting
-    /// for the second half of a primary key change keeps waiting.
+    /// Whether the worker will offer records again, after a full queue or an error. If so, a commit
+    /// that is waiting for the second half of a primary key change keeps waiting.
     has_backlog: bool,
     end_offset: Option<i64>,
 }
@@ -293,7 +293,7 @@ impl<S: Store> SinkTask for ApplyTask<S> {
             }
         }
 
-        run.has_backlog = accepted.as_ref().is_ok_and(|count| *count < records.len());
+        run.has_backlog = !matches!(accepted, Ok(count) if count == records.len());
         run.queue.push(entries, Some(room));
         accepted
     }

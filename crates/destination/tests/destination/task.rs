@@ -108,6 +108,19 @@ async fn half_of_a_key_change_commits_only_at_the_second_flush() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn half_of_a_key_change_does_not_commit_while_the_next_record_is_retried() {
+    let mut task = open(&Memory::new(EACH_RECORD)).await;
+    let mut half = delete("a", 0, 1);
+    half.original.headers.push((NEW_KEY_HEADER.to_owned(), r#"{"id":2}"#.into()));
+    task.put(&[half]).await.unwrap();
+    for _ in 0..3 {
+        task.put(&[delete("unassigned", 0, 1)]).await.unwrap_err();
+        task.pre_commit(&SinkOffsets::new()).await.unwrap();
+        assert!(confirmed(&task).await.is_empty());
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn only_a_transaction_that_holds_locks_times_out() {
     for (policy, fails) in [(EACH_RECORD, true), (HOURLY, false)] {
         let mut task = open(&Memory::new(policy)).await;
