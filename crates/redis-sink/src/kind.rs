@@ -54,6 +54,8 @@ impl StoreKind for RedisKind {
         keys: DEFINITION,
     };
 
+    const DEFAULT_PATH: &'static str = "/0";
+
     fn form() -> Form {
         let choice = Field::new(
             "Redis or Valkey",

@@ -31,6 +31,9 @@ pub trait StoreKind: Send + Sync + 'static {
     /// The reason why `verify` cannot read its documents. By default it can.
     const COMPARISON_OBSTACLE: Option<&'static str> = None;
 
+    /// The path that means the same as a URL without one, such as `/0` for Redis.
+    const DEFAULT_PATH: &'static str = "";
+
     /// Returns its form in the console, with the keys that it has in a pipeline file.
     fn form() -> Form;
 

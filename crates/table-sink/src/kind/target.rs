@@ -162,7 +162,7 @@ impl<K: StoreKind, L: DocumentLayer> Target for StoreTarget<K, L> {
 
     fn sink_match(&self, sink: &Value) -> SinkMatch {
         let stored = StoreUrl::parse(K::PROFILE.schemes, sink[URL].as_str().unwrap_or_default());
-        stored.is_ok_and(|stored| stored.is_same_store(&self.url)).into()
+        stored.is_ok_and(|stored| stored.is_same_store(&self.url, K::DEFAULT_PATH)).into()
     }
 
     fn address_settings(&self) -> Settings {

@@ -62,8 +62,15 @@ impl StoreUrl {
     }
 
     /// Returns true if both URLs lead to the same data, whatever their logins and schemes are.
-    pub(super) fn is_same_store(&self, other: &Self) -> bool {
-        self.host == other.host && self.port == other.port && self.path == other.path
+    /// A URL without a path has `default_path`.
+    pub(super) fn is_same_store(&self, other: &Self, default_path: &str) -> bool {
+        self.host == other.host
+            && self.port == other.port
+            && self.path_or(default_path) == other.path_or(default_path)
+    }
+
+    fn path_or<'a>(&'a self, default_path: &'a str) -> &'a str {
+        if self.path.is_empty() { default_path } else { &self.path }
     }
 }
 
@@ -161,6 +168,16 @@ mod tests {
     }
 
     #[test]
+    fn a_url_without_a_path_has_the_default_one() {
+        let bare = parse("redis://h").unwrap();
+        for (text, default_path, expected) in
+            [("redis://h/0", "/0", true), ("redis://h/1", "/0", false), ("redis://h/0", "", false)]
+        {
+            assert_eq!(parse(text).unwrap().is_same_store(&bare, default_path), expected, "{text}");
+        }
+    }
+
+    #[test]
     fn an_api_key_is_not_taken_for_a_user() {
         let schemes = [Scheme::plain("search:http://", 80).without_users()];
         assert!(StoreUrl::parse(&schemes, "search:http://hush@s").is_err());
@@ -174,7 +191,7 @@ mod tests {
         fn the_shown_url_is_parsed_to_itself(rest in "[a-cé0-9:@/%.\\[\\]]{0,12}") {
             if let Ok(url) = parse(&format!("redis://{rest}")) {
                 let again = parse(&url.shown()).unwrap();
-                prop_assert!(again.is_same_store(&url) && again.password.is_none());
+                prop_assert!(again.is_same_store(&url, "") && again.password.is_none());
                 prop_assert_eq!(again.user, url.user);
             }
         }
