@@ -37,14 +37,11 @@ impl Matches {
 
         let count = match count {
             Some(count) => count,
-            // A gateway has removed the header.
+            // A gateway has removed the header. If the Aggregate API is refused too, the lookup fails
+            // like a poll of the table, because a hidden row would look absent.
             None => {
                 let call = table.scoped(Call::count(&table.name, &query));
-                match client.read(&call, Answer::aggregate_count).await {
-                    // Without any count, hidden rows cannot be detected.
-                    Err(Error::Refused(_)) => rows.len(),
-                    count => count?,
-                }
+                client.read(&call, Answer::aggregate_count).await?
             }
         };
         Ok(Self { has_hidden_rows: count > visible.len(), visible })

@@ -1,7 +1,7 @@
 //! Tests that the source emits the deletes that `sys_audit_delete` records.
 
 use highwater_connector::Value;
-use highwater_servicenow_sim::row;
+use highwater_servicenow_sim::{Fault, Scheduled, row};
 
 use crate::source_rig::{Source, cell, cursor};
 use crate::world::{World, wait};
@@ -58,6 +58,25 @@ async fn an_audit_table_that_cannot_be_read_is_reported() {
     world.instance().switches.forbidden_tables.insert("sys_audit_delete".into());
     let error = Source::run(&world, "t.deletes=true").await.error().unwrap();
     assert!(error.code == "SNOW_REFUSED" && error.what.contains("sys_audit_delete"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_row_is_deleted_without_a_count() {
+    let world = World::new(1);
+    world.hide_secrets();
+    world.instance().switches.strips_count = true;
+    let on = "sysparm_count=true&sysparm_query=sys_idIN".into();
+    world.instance().faults.push(Scheduled {
+        fault: Fault::Status(403),
+        on,
+        skip: 0,
+        times: 1_000,
+    });
+    world.instance().delete("incident", "restored");
+    world.instance().write("incident", "restored", row([("category", "secret")]), 0);
+    let source = Source::run(&world, "t.deletes=true").await;
+    assert!(source.records().is_empty());
+    assert_eq!(source.error().unwrap().code, "SNOW_REFUSED");
 }
 
 #[tokio::test(start_paused = true)]
