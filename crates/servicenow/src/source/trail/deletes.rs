@@ -132,13 +132,23 @@ impl DeleteRules {
             return finding(false, what, "check that a deleted row appears in sys_audit_delete");
         }
 
-        if self.attributes.contains_key(table) {
+        let mut family = std::iter::once(table).chain(classes.iter().map(String::as_str));
+        if let Some(class) = family.find(|class| !self.attributes.contains_key(*class)) {
+            let subject = if class == table { "it" } else { class };
+            let what = format!(
+                "deletes of {table} are captured unless {subject} has {ATTRIBUTE}, which the user cannot read"
+            );
+            return finding(true, what, "grant the user read access to sys_dictionary.attributes");
+        }
+
+        // `IGNORED` need not exist, so only `AUDITED` shows whether the user can read properties.
+        if self.properties.contains_key(AUDITED) {
             return None;
         }
         let what = format!(
-            "deletes of {table} are captured unless it has {ATTRIBUTE}, which the user cannot read"
+            "deletes of {table} are captured unless {IGNORED} or {AUDITED} excludes them, which the user cannot check"
         );
-        finding(true, what, "grant the user read access to sys_dictionary.attributes")
+        finding(true, what, "grant the user read access to sys_properties")
     }
 }
 
@@ -149,7 +159,8 @@ mod tests {
     #[test]
     fn deletes_are_claimed_only_with_proof() {
         for (table, attributes, property, expected) in [
-            ("incident", Some("a=b,no_audit_delete=false"), None, None),
+            ("incident", Some("a=b,no_audit_delete=false"), Some((AUDITED, "sys_user")), None),
+            ("incident", Some(""), None, Some(Severity::Note)),
             ("incident", Some("a=b, no_audit_delete=true"), None, Some(Severity::Warning)),
             ("incident", Some("no_audit_delete"), None, Some(Severity::Warning)),
             ("incident", Some(""), Some((IGNORED, "a,incident")), Some(Severity::Warning)),
@@ -173,5 +184,17 @@ mod tests {
                 "{table} {attributes:?} {property:?}"
             );
         }
+    }
+
+    #[test]
+    fn a_class_with_unreadable_attributes_is_named() {
+        let rules = DeleteRules {
+            properties: [(AUDITED.to_owned(), String::new())].into(),
+            attributes: [("task".to_owned(), String::new())].into(),
+        };
+        let classes = BTreeSet::from(["incident".to_owned(), "task".to_owned()]);
+        let finding = rules.finding("task", &classes, &[]).unwrap();
+        assert_eq!(finding.severity, Severity::Note);
+        assert!(finding.what.contains("unless incident has"), "{}", finding.what);
     }
 }
