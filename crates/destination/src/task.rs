@@ -1,4 +1,9 @@
 //! The task that the worker calls: it claims partitions, decodes records and queues them.
+//!
+//! `hw` is a record's source position, from the header of that name. A *repeat* is a change that the
+//! source has sent again. To *narrow* a record is to remove what the sink's selection leaves out,
+//! and an *omission* is the stored note of that. In a *direct copy*, a record only announces a
+//! table's first snapshot, whose rows bypass the topic.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -80,7 +85,9 @@ impl<T: Default> TaskRun<T> {
         // An applied record has no entry, and a repeat has no position.
         if let Some(entry) = entries[earlier..].last_mut().filter(|entry| entry.hw.is_some()) {
             entry.omissions = narrower.queued(&narrowed, entry.record.offset);
-            // The other tables of one TRUNCATE must stay adjacent, because of their foreign keys.
+            // The selected tables of one TRUNCATE must stay adjacent, because of their foreign keys.
+            // The entry of an omitted table is therefore dropped, unless the writer needs it: as a
+            // point to commit at, to store omissions, or to learn that a bad record was skipped.
             if narrowed.is_omitted_truncate() && !entry.is_boundary && entry.omissions.is_empty() {
                 entries.pop_if(|entry| !entry.follows_skip);
             }
@@ -198,11 +205,13 @@ impl<S: Store> SinkTask for ApplyTask<S> {
         let narrowed = self.narrowed(&context);
         let is_shaped = !self.selector.lock().selection().shape().is_empty();
         if is_shaped && let [trail] = &partitions[..] {
-            // The store needs the names of its copies, which follow the source's renames.
+            // The store needs the names of its copies, which follow the source's renames. Reading
+            // the descriptions through `narrowed` updates the selector with those names.
             narrowed.table_descriptions(&schema_topic(&trail.topic)).await?;
         }
 
         let claimed = self.store.claim(&narrowed, &partitions, reporter.clone()).await;
+        // A claim that fails may have stopped tables too, so they are stored before its error returns.
         rebuilds.store_stops().await;
         let Claim { destination, checkpoints, recreated, end_offset, omissions, copies } = claimed?;
 
@@ -211,6 +220,10 @@ impl<S: Store> SinkTask for ApplyTask<S> {
         let narrower =
             Narrower::open(&self.selector, &context, &reporter, &partitions, omissions, copies)
                 .await?;
+
+        // A partition resumes at its checkpoint. Without one, the rewind to 0 discards the group's
+        // offset, and `begin` chooses the start. A store that trusts the group keeps that offset,
+        // unless the topic was recreated.
         for (partition, applied) in &checkpoints {
             let start = applied.resume_offset();
             if start.is_some() || recreated.contains(partition) || !self.store.trusts_group() {
@@ -243,13 +256,15 @@ impl<S: Store> SinkTask for ApplyTask<S> {
     }
 
     fn begin(&self, partition: &TopicPartition) -> Begin {
-        let state = self.state(partition).filter(|_| !self.store.trusts_group());
+        let state = if self.store.trusts_group() { None } else { self.state(partition) };
+        // `Complete` means that there is no checkpoint. With one, `Earliest` keeps the rewind of `open`.
         match state.map(PartitionState::begin) {
             None | Some(Begin::Complete) if self.begins_now => Begin::Now,
             begin => begin.unwrap_or(Begin::Earliest),
         }
     }
 
+    /// Ends a source transaction whose last record the worker has withheld, so that it can commit.
     fn passed_transaction(&mut self, partition: &TopicPartition, hw: &Hw) {
         if let Some(run) = &mut self.run {
             run.queue.push(Vec::from_iter(run.sequencer.pass_end(partition, hw)), None);

@@ -1,5 +1,9 @@
 //! Gives each table its place in the store, stops a table that has none, and notices a lost container.
 //!
+//! A *copy* is the documents of one source table. `state.tables` has the saved state of each copy, and a
+//! `Table` is the part that the store sees: name, fields and address. A `Layout` is one version of the source
+//! table, which the copy must come to match.
+//!
 //! A *container* is an index, or a range of keys. Its *instance* is a text that changes when it is created
 //! again. A copy is *placed* once its state has an instance. The records of a *stopped* table are left out,
 //! while the other tables continue. Applying `LACKS_ROWS` to a copy makes the sink request a snapshot of it.
@@ -21,6 +25,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
     pub(super) async fn place(&mut self, next: &Layout) -> Result<()> {
         let name = &next.name;
         let Some(table) = self.state.tables.get_mut(name) else { return Ok(()) };
+        // The copy takes the source's name and id of the table. Another id makes it need a snapshot.
         table.identify_as(&next.description);
 
         let address = match self.available_address(next).await? {
@@ -48,7 +53,8 @@ impl<S: KeyedStore> KeyedWriter<S> {
             table.state.apply(LACKS_ROWS);
         }
 
-        // There is a rewrite if the stored documents have other fields than the layout.
+        // A placed copy needs a rewrite if its documents have other fields than the layout. Any other
+        // copy has no documents to rewrite, and becomes placed here.
         let was_placed = table.is_placed();
         match table.adopt_layout(next, wanted.address.clone()) {
             Some(rewrite) => self.rewrite(name, &rewrite).await,
@@ -64,7 +70,8 @@ impl<S: KeyedStore> KeyedWriter<S> {
             Err(reason) => return Ok(Err(reason)),
         };
 
-        // The former copy of a renamed table can overlap its new one.
+        // Another copy may occupy the address. If it has this table's id, it is the copy from before a
+        // rename, and is removed. A copy of any other table stops this one.
         self.remove_where(|it| {
             it.occupies(&address, &next.name) && it.has_id_of(&next.description)
         })
@@ -93,6 +100,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
                 .locate(&next.name, &[next.fields.as_slice(), &[place_in_trail]].concat());
         }
 
+        // After a rename, the table's former name may still choose the address.
         self.store.locate(self.located_name(&next.name), &next.fields).or_else(|reason| {
             // A template still has the former name of a renamed key column. The ids stay the same.
             let table = self.state.tables.get(&next.name);
@@ -165,6 +173,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
         if let Opened::Refused(reason) = self.store.open(copy).await? {
             self.stop_table(&copy.name, reason);
         }
+        // The replacement exists even if the table stops, so its instance is recorded in both cases.
         self.record_instance(copy).await
     }
 

@@ -3,6 +3,11 @@
 //! A *layout* is one version of a table. To *follow* it is to give the copy that version's address
 //! and fields. A *mark* is a record without a row: a truncate, a gap, or the beginning or end of a
 //! snapshot. Applying `REPLACED` to a copy makes the sink request a snapshot of it.
+//!
+//! A *version* is counted per table name, and a record names it. A *revision* is counted per table
+//! id, so it also orders the descriptions across renames. A copy's `name` follows the destination's
+//! renames, and `source` is the table's name in the source. When the source renames a table, the
+//! copy of the *former* name is *retired*: it stays, without updates, until the new name is read.
 
 use std::sync::Arc;
 
@@ -53,6 +58,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
 
         let Some(layout) = Box::pin(self.described_layout(event)).await? else { return Ok(None) };
         Box::pin(self.follow(&layout)).await?;
+        // A layer is a store that joins rows to documents. It must know the columns of the next rows.
         if let Some(layer) = self.store.layer() {
             layer.note_version(&layout.name, &layout.description);
         }
@@ -124,6 +130,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
         if !self.state.tables.contains_key(name) {
             Box::pin(self.add_copy(next)).await?;
         }
+        // This gives the copy its address and fields in the store, or stops the table.
         self.place(next).await
     }
 
@@ -132,15 +139,15 @@ impl<S: KeyedStore> KeyedWriter<S> {
         self.note_removed_partition(change);
         if change.columns.is_empty() {
             // A change without columns is that of a partition whose rows arrive under the name of
-            // its root. It needs no copy of its own.
+            // its root. It needs no copy of its own, so one that it had as a separate table is removed.
             let id = &change.table_id;
             return self.remove_where(|it| id.is_some() && it.id == *id).await;
         }
 
         let description = self.description_after(change).await?;
         if change.actions.contains(&SchemaAction::TableDropped) {
-            // After an online schema change, or once another table has the name, the documents stay
-            // until that other table has been read.
+            // Another table takes this one's place: its copy from an online schema change (rebuilt),
+            // or one that already has its name (displaced). The documents stay until that is read.
             if description.identity.is_rebuilt || change.is_displaced {
                 return Ok(());
             }
@@ -168,7 +175,8 @@ impl<S: KeyedStore> KeyedWriter<S> {
                 _ => None,
             };
             if let Some(root) = root {
-                self.state.note(Some(&root.table), &REPLACED);
+                let source = root.table.as_str();
+                self.state.note(Some(source), &REPLACED);
             }
         }
     }

@@ -5,7 +5,8 @@
 //!
 //! A *plan* checks a destination before its sink is created or changed. A *layer* joins several
 //! tables to documents in front of the store. `shown` settings are a sink's configuration with its
-//! secrets masked.
+//! secrets masked. A URL is *shown* as the user writes it, but without the password. It is *contacted*
+//! without any login, and with the connection's own scheme, such as `https`.
 //!
 //! | Module | Job |
 //! |---|---|
@@ -125,6 +126,7 @@ impl<K: StoreKind, L: DocumentLayer> TargetKind for KeyedKind<K, L> {
         let mut form = K::form();
         form.has_overwrite = true;
         form.has_audit = true;
+        // `KEYS` are the layer's settings. Only `()`, which stands for no layer, has none.
         form.has_documents = !L::KEYS.is_empty();
         form
     }
@@ -172,7 +174,9 @@ impl<K: StoreKind, L: DocumentLayer> TargetKind for KeyedKind<K, L> {
         host: &Host,
     ) -> CommandResult<Box<dyn Verifier>> {
         require_comparable::<K>()?;
-        Ok(Box::new(StoreVerifier::<K, L>::new(Some(host.clone()), Settings::new())))
+        // The verifier reads the sink's settings when it runs. No operator overrides them here.
+        let overrides = Settings::new();
+        Ok(Box::new(StoreVerifier::<K, L>::new(Some(host.clone()), overrides)))
     }
 
     fn place(&self, shown: &Settings) -> Place {
@@ -211,6 +215,7 @@ impl<K: StoreKind, L: DocumentLayer> TargetKind for KeyedKind<K, L> {
         };
 
         let mut login = Login::default();
+        // The operation's URL has no password either, because that is passed as a variable.
         login.url = url.shown();
         login.shown = url.shown();
         let password = url.password.unwrap_or_else(|| request.secret.clone());
