@@ -91,7 +91,7 @@ impl Partition {
     /// then closes the active segment.
     ///
     /// Returns false if any record is under a retention hold or is not yet visible to
-    /// `read_committed` readers.
+    /// `read_committed` readers. A full log therefore breaks a hold only in closed segments.
     fn are_all_deletable(
         &self,
         segments: &[Arc<Segment>],
@@ -113,6 +113,9 @@ impl Partition {
     }
 
     /// Returns the number of segments to delete, counted from the oldest.
+    ///
+    /// Closed segments are synced, so they are below the high watermark. As in Kafka, an open
+    /// transaction does not protect them.
     fn count_deletable(
         &self,
         segments: &[Arc<Segment>],
@@ -170,6 +173,11 @@ impl Partition {
     /// the records, or [`LogError::ArchiveWaits`] if they cannot be archived.
     pub fn delete_records(&self, before: i64) -> Result<i64, LogError> {
         self.archive_first(before)?;
+        self.finish_deletion(before)
+    }
+
+    /// Takes the writer lock and deletes the records below `before`.
+    fn finish_deletion(&self, before: i64) -> Result<i64, LogError> {
         let _writer = self.writer.lock();
         self.check_usable()?;
         let positions = self.positions();
@@ -181,13 +189,15 @@ impl Partition {
         }
         if offset > log_start {
             self.check_held(offset)?;
+            // Since `archive_first`, the high watermark may have advanced or a segment closed.
+            self.archive_below(offset)?;
             self.retry_with_reserve(Purpose::Cleanup, || self.raise_log_start(offset))?;
         }
         Ok(offset.max(log_start))
     }
 
     /// Archives the segments that a deletion below `before` would remove. Runs before the writer
-    /// lock is taken.
+    /// lock is taken, so that appends continue during the copy.
     fn archive_first(&self, before: i64) -> Result<(), LogError> {
         self.check_usable()?;
         let positions = self.positions();
@@ -233,6 +243,7 @@ impl Partition {
         *self.epochs.write() = epochs;
         let gone = self.drop_segments_below(offset);
         self.disk_usage.set(self.size());
+        // If a removal fails, recovery removes the remaining files when the partition next opens.
         for segment in &gone {
             self.partition_dir.remove_segment(segment.base_offset)?;
         }
@@ -310,7 +321,10 @@ fn by_size(closed: &[SegmentStats], total: u64, most: u64) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use highwater_protocol::records::{BatchBuilder, Compression};
+
     use super::*;
+    use crate::{AppendOptions, ArchiveConfig, Log, LogConfig, RealFileSystem};
 
     fn segments(kept: &[(u64, i64)]) -> Vec<SegmentStats> {
         kept.iter().map(|&(size, greatest)| SegmentStats { size, greatest }).collect()
@@ -343,5 +357,29 @@ mod tests {
         for (most, gone) in [(350, 0), (250, 1), (251, 0), (150, 2), (0, 3)] {
             assert_eq!(expired(&all, &config(None, Some(most)), 0), gone, "keep {most}");
         }
+    }
+
+    #[test]
+    fn segment_that_closes_during_a_deletion_is_archived() {
+        let dir = tempfile::tempdir().unwrap();
+        let archive = tempfile::tempdir().unwrap();
+        let log_config = LogConfig {
+            archive: Some(ArchiveConfig { dir: archive.path().to_owned(), by_default: true }),
+            flush_threads: 0,
+            housekeeping: None,
+            ..LogConfig::default()
+        };
+        let log = Log::open(Arc::new(RealFileSystem), dir.path(), log_config).unwrap();
+        log.create_topic("t", 1, TopicConfig::default()).unwrap();
+        let partition = log.partition("t", 0).unwrap();
+        partition.archive_first(-1).unwrap();
+
+        let mut batch = BatchBuilder::new(Compression::None);
+        batch.push(1, Some(b"key"), Some(b"value"), &[]);
+        partition.append(batch.build().unwrap(), AppendOptions::client(1)).unwrap();
+        partition.roll().unwrap();
+
+        assert_eq!(partition.finish_deletion(-1).unwrap(), 1);
+        assert_eq!(partition.archive_bound(&partition.config()), Some(1));
     }
 }
