@@ -209,13 +209,13 @@ pub(crate) struct HttpAccess {
     subjects: SubjectRules,
     /// The users that may forward requests on behalf of others (`worker.forward_users`).
     servers: Vec<String>,
-    hashing: Semaphore,
+    hashing: Arc<Semaphore>,
     pub(crate) tickets: Arc<Tickets>,
 }
 
 impl HttpAccess {
     pub(crate) fn new(access: Arc<Access>, subjects: SubjectRules, servers: Vec<String>) -> Self {
-        let hashing = Semaphore::new(MAX_CONCURRENT_HASHES);
+        let hashing = Arc::new(Semaphore::new(MAX_CONCURRENT_HASHES));
         Self { access, subjects, servers, hashing, tickets: Arc::default() }
     }
 
@@ -294,6 +294,7 @@ impl HttpAccess {
             return Err(Denial::MaySpeakForNobody);
         }
 
+        // A repeated or non-ASCII header gives an empty name, which no user has.
         let name = name.to_str().map(roles::decoded).unwrap_or_default();
         let user = Principal::user(&name);
         if self.access.is_gone(&user) {
@@ -333,38 +334,62 @@ impl HttpAccess {
         header: &[u8],
         peer: SocketAddr,
     ) -> Result<Session, Denial> {
-        let credentials = Authorization::parse(header);
+        let credentials = Authorization::parse(header).ok();
         let scheme = credentials.as_ref().map_or("basic", Authorization::scheme);
         // Check the throttle while holding the permit, so that concurrent attempts cannot bypass
         // it.
-        let permit = self.hashing.acquire().await;
-        let attempts = self.access.attempts();
-        if !attempts.may_try(peer.ip(), Instant::now()) {
+        let permit = Arc::clone(&self.hashing).acquire_owned().await;
+        if !self.access.attempts().may_try(peer.ip(), Instant::now()) {
             count_login(scheme, "throttled");
             return Err(Denial::Throttled);
         }
 
-        let session = match credentials {
-            Ok(Authorization::Bearer(token)) => Session::of_token(&self.access, &token),
-            Ok(Authorization::Basic(name, password)) => {
-                let access = Arc::clone(&self.access);
-                let checking = move || Session::of_password(&access, &name, &password);
-                tokio::task::spawn_blocking(checking).await.ok().flatten()
-            }
-            Err(_) => None,
+        // The check owns the permit and records its own result, because a client that disconnects
+        // cancels this future but not the blocking task.
+        let is_password = matches!(credentials, Some(Authorization::Basic(..)));
+        let access = Arc::clone(&self.access);
+        let check = move || {
+            let session = check_credentials(&access, credentials, scheme, peer);
+            drop(permit);
+            session
         };
-        if let Some(session) = session {
-            count_login(scheme, "done");
-            return Ok(session);
-        }
+        let session = if is_password {
+            tokio::task::spawn_blocking(check).await.ok().flatten()
+        } else {
+            check()
+        };
 
-        attempts.failed(peer.ip(), Instant::now());
-        drop(permit);
+        if session.is_none() {
+            tokio::time::sleep(FAILURE_DELAY).await;
+        }
+        session.ok_or(Denial::Failed)
+    }
+}
+
+/// Verifies credentials, and records the result in the metrics and the throttle. `None` stands for
+/// a malformed header. Blocks while it hashes a password.
+fn check_credentials(
+    access: &Arc<Access>,
+    credentials: Option<Authorization>,
+    scheme: &'static str,
+    peer: SocketAddr,
+) -> Option<Session> {
+    let session = match credentials {
+        Some(Authorization::Bearer(token)) => Session::of_token(access, &token),
+        Some(Authorization::Basic(name, password)) => {
+            Session::of_password(access, &name, &password)
+        }
+        None => None,
+    };
+
+    if session.is_some() {
+        count_login(scheme, "done");
+    } else {
+        access.attempts().failed(peer.ip(), Instant::now());
         count_login(scheme, "failed");
         tracing::warn!(%peer, scheme, "HTTP authentication failed");
-        tokio::time::sleep(FAILURE_DELAY).await;
-        Err(Denial::Failed)
     }
+    session
 }
 
 /// Returns the user name to send along if the request is forwarded to another server, which cannot

@@ -1,5 +1,6 @@
 use std::path::Path;
 
+use futures_util::FutureExt as _;
 use highwater_access::{Hash, Password, Role, Token, User, UsersFile, Verifier};
 
 use super::*;
@@ -225,6 +226,29 @@ async fn concurrent_guesses_do_not_bypass_the_throttle() {
     let denials = futures_util::future::join_all(guesses).await;
     let tried = denials.iter().filter(|denial| **denial == Denial::Failed).count();
     assert!(tried <= 22, "{tried} were looked at");
+}
+
+#[test]
+fn abandoned_password_check_keeps_its_permit_and_counts_as_a_failure() {
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).build().unwrap();
+    let _context = runtime.enter();
+    let Bench { http, _folder, .. } = bench();
+    let guess = request(Method::GET, "/", Some(&basic("ann:wrong")));
+    let begun = Instant::now();
+
+    for _ in 0..20 {
+        // Occupy the only blocking thread, so that the request is dropped before its hash begins.
+        let (release, released) = std::sync::mpsc::channel::<()>();
+        runtime.spawn_blocking(move || released.recv().is_ok());
+        assert_eq!(admit(&http, &guess).now_or_never(), None);
+        assert_eq!(http.hashing.available_permits(), MAX_CONCURRENT_HASHES - 1);
+
+        drop(release);
+        // The thread takes its tasks in order, so this waits for the check.
+        runtime.block_on(runtime.spawn_blocking(|| ())).unwrap();
+    }
+    assert!(!http.access.attempts().may_try(ADDRESS.ip(), begun));
 }
 
 #[tokio::test]
