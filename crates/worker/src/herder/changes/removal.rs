@@ -89,9 +89,20 @@ impl ConnectorRemover {
         if let Ok(plan) = plan {
             Box::pin(self.leftovers.record_sink_offsets(&plan)).await;
         }
+        Box::pin(self.forget_unless_recreated(name)).await;
+        Ok(())
+    }
+
+    /// Removes a deleted connector's stored health and events. Both are stored by name, so they
+    /// stay if a connector of that name was created while the tasks were stopping.
+    async fn forget_unless_recreated(&self, name: &str) {
+        let _change_lock = self.config_log.pause_changes().await;
+        if self.registry.properties(name).is_ok() {
+            return;
+        }
+
         Box::pin(self.leftovers.forget_health(name)).await;
         Box::pin(self.status_log.forget_events(name)).await;
-        Ok(())
     }
 
     /// Stops a connector and releases its resources in the source system, such as a replication
@@ -146,6 +157,8 @@ fn release_error(connector: &str, error: ConnectorError) -> ConnectorError {
 
 #[cfg(test)]
 mod tests {
+    use highwater_cdc::internal::HandledEvent;
+
     use super::*;
     use crate::herder::test_support::{SINK, herder_with_sink};
     use crate::storage::FileMark;
@@ -160,5 +173,18 @@ mod tests {
         assert!(herder.registry.plan(SINK).is_err());
         assert!(herder.runners.watch(SINK).is_none());
         assert!(herder.registry.configs().mark(SINK).is_none());
+    }
+
+    #[tokio::test]
+    async fn a_deletion_keeps_the_events_of_a_recreated_connector() {
+        let (_log, herder) = herder_with_sink(TargetState::Stopped).await;
+        let events = &herder.shared.events;
+        events.add(SINK, "0", HandledEvent::now("started"));
+
+        Box::pin(herder.remover.forget_unless_recreated(SINK)).await;
+        assert_eq!(events.logs.lock().of(SINK).len(), 1);
+
+        Box::pin(herder.remover.delete(SINK)).await.unwrap();
+        assert!(events.logs.lock().of(SINK).is_empty());
     }
 }
