@@ -81,6 +81,7 @@ async fn ensure_side_topic(
         created.note(connector, name).await;
     }
 
+    // No source has a compacted topic that others write, so a state topic is never an inbox.
     let purpose = match (retention, owner) {
         (None, _) => TopicPurpose::State,
         (_, None) => TopicPurpose::Inbox,
@@ -232,6 +233,9 @@ async fn check(admin: &Admin, name: &str, purpose: TopicPurpose) -> Result<(), C
 }
 
 /// Returns the reason why a topic's settings are unsuitable, and the remedy.
+///
+/// An existing trail may have `CreateTime`. Like a short `retention.ms`, that only makes records
+/// expire earlier.
 fn find_unsuitable_setting(
     purpose: TopicPurpose,
     partitions: i32,

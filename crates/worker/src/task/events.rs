@@ -210,7 +210,8 @@ impl EventCollector {
         }
 
         let lines = lists.iter().flat_map(|list| list.lines());
-        let new = lines.filter(|line| !seen.iter().any(|list| list.contains(line)));
+        let seen_lines: Vec<&str> = seen.iter().flat_map(|list| list.lines()).collect();
+        let new = lines.filter(|line| !seen_lines.contains(line));
         for event in new.filter_map(HandledEvent::parse) {
             self.store.add(&self.connector, &self.task, event);
         }
