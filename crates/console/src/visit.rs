@@ -246,9 +246,14 @@ impl Visit {
         self.decode(&self.call(Method::POST, path, Some(body)).await?)
     }
 
+    /// Decodes the response of a successful call. The call may have changed something, so the error
+    /// does not say what is safe.
     pub(super) fn decode<T: DeserializeOwned>(&self, answer: &Value) -> Result<T, Failure> {
-        decode(answer)
-            .map_err(|it| self.fail(StatusCode::BAD_GATEWAY, &it.code, &it.what, &it.remedy))
+        decode(answer).map_err(|it| Failure {
+            status: StatusCode::BAD_GATEWAY,
+            error: json!({ "code": it.code, "what": it.what, "do": it.remedy }),
+            frame: Arc::clone(&self.frame),
+        })
     }
 
     /// Sends a GET request for an optional section of a console page. Returns `{"failure": ERROR}`
@@ -265,6 +270,7 @@ impl Visit {
         render::page(status, template, &self.frame, data)
     }
 
+    /// Returns the error of a request that was rejected before it changed anything.
     pub(super) fn fail(&self, status: StatusCode, code: &str, what: &str, remedy: &str) -> Failure {
         let error =
             json!({ "code": code, "what": what, "kept": "nothing was changed", "do": remedy });
