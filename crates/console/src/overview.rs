@@ -119,7 +119,8 @@ fn content_data(visit: &Visit, audience: Audience, received: Received<ServerOver
     let added = json!({
         "connector_index": index(overview.connectors.iter().map(|it| &it.name)),
         "stream_index": index(overview.streams.iter().map(|it| &it.name)),
-        "query": visit.fields,
+        // The rendering may be shared, so it gets only the field that `may_share` checks.
+        "query": { "q": visit.field("q") },
         "origin": visit.origin(),
         "may_create_connector": audience.may_create_connector,
         "may_create_stream": audience.may_create_stream,

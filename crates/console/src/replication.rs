@@ -1,4 +1,7 @@
 //! A sink's target and tables, and the comparison of a replication with its source.
+//!
+//! A feed is the records that a sink receives from one source. It is a replication if the sink keeps
+//! a copy of each table, and only a replication can be compared.
 
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Redirect};
@@ -34,33 +37,39 @@ pub(super) fn routes() -> Routes {
 /// Shows a tab of a connector. A sink's tables are on the tab of its target.
 pub(super) async fn tab(visit: Visit) -> Page {
     if visit.param("part") == "tables" {
-        let status: ConnectorStatus = visit.fetch(&connect(&visit, "status")).await?;
+        let status_path = connect(&visit, "status");
+        let status: ConnectorStatus = visit.fetch(&status_path).await?;
         if status.direction == ConnectorDirection::Sink {
-            return Ok(redirect(&visit, "target"));
+            return Ok(redirect_to_tab(&visit, "target"));
         }
     }
     connector::show(visit).await
 }
 
-fn redirect(visit: &Visit, rest: &str) -> axum::response::Response {
-    Redirect::to(&format!("/console{}", connect(visit, rest))).into_response()
+/// Redirects to a tab of this connector. `tab` may end in a query.
+fn redirect_to_tab(visit: &Visit, tab: &str) -> axum::response::Response {
+    let connector_path = connect(visit, tab);
+    Redirect::to(&format!("/console{connector_path}")).into_response()
 }
 
 async fn show(visit: Visit) -> Page {
     render(&visit, None).await
 }
 
+/// Renders the tab, with the `failure` of the submitted action if there is one. A section that cannot
+/// be fetched becomes `{"failure": ERROR}`, and the rest of the page is still shown.
 async fn render(visit: &Visit, failure: Option<Failure>) -> Page {
     let mut heading = ConnectorHeading::fetch(visit, "target").await?;
     if heading.connector.body.kind == ConnectorKind::Source {
-        return Ok(redirect(visit, "tables"));
+        return Ok(redirect_to_tab(visit, "tables"));
     }
 
     let target = visit.fetch::<SinkTarget>(&highwater_path(visit, "target")).await;
-    let is_copy = target.as_ref().is_ok_and(|it| it.feeds.iter().any(|feed| feed.replication));
+    let has_replication =
+        target.as_ref().is_ok_and(|it| it.feeds.iter().any(|feed| feed.replication));
     heading.may.verify = visit.pass.allows(Operation::ClusterAction, Resource::Cluster)
         || operates_pipeline_of(&visit.pass, visit.param("name"));
-    let verify = if heading.may.verify && is_copy {
+    let verify = if heading.may.verify && has_replication {
         visit
             .fetch(&highwater_path(visit, "verify"))
             .await
@@ -114,7 +123,7 @@ async fn act(visit: Visit) -> Page {
         _ => return Err(visit.not_found()),
     };
     match result {
-        Ok(_) => Ok(redirect(&visit, &format!("target?done={action}"))),
+        Ok(_) => Ok(redirect_to_tab(&visit, &format!("target?done={action}"))),
         Err(failure) => render(&visit, Some(failure)).await,
     }
 }
