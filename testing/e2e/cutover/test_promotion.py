@@ -182,6 +182,10 @@ class Promotion(BankTest):
         self.start("postgres", visits, schema="tables", mask=mask, mask_key=KEY)
         self.shell("highwater pipeline verify bank")
         self.assertEqual(self.new.run("SELECT relkind FROM pg_class WHERE relname = 'visits'"), "r")
+        self.new.run("""ALTER TABLE visits REPLICA IDENTITY FULL;
+            CREATE FUNCTION reject() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE division_by_zero; END';
+            CREATE TRIGGER unused AFTER INSERT ON visits FOR EACH ROW EXECUTE FUNCTION reject();
+            ALTER TABLE visits DISABLE TRIGGER unused""")
 
         self.spec["destinations"]["moved"]["schema"] = "full"
         self.file.write_text(json.dumps(self.spec))
@@ -190,6 +194,7 @@ class Promotion(BankTest):
 
         self.new.run("INSERT INTO visits (email) VALUES ('new@a')")
         self.assertEqual(self.new.run("SELECT id FROM first_visits JOIN ids USING (id) ORDER BY 1"), "1\n2")
+        self.assertEqual(self.new.run("SELECT relreplident FROM pg_class WHERE relname = 'first_visits'"), "f")
         with self.assertRaisesRegex(RuntimeError, "mail"):
             self.new.run("INSERT INTO visits (email) VALUES ('none')")
 

@@ -27,14 +27,18 @@ const IDENTITIES: &str = "SELECT objid FROM pg_depend JOIN pg_sequence ON seqrel
 /// must move before it is dropped, and its indexes' names are free only afterwards.
 ///
 /// The steps are:
-/// 1. the owner;
+/// 1. the positions of the identity columns, whose old sequences have been renamed by then;
 /// 2. what depends on the old table: serial sequences and views move, and other tables' keys are dropped;
 /// 3. the removal of the old table;
 /// 4. indexes, and constraints other than foreign keys;
-/// 5. foreign keys in both directions, triggers and grants.
+/// 5. foreign keys in both directions, triggers and grants;
+/// 6. the states of the triggers, which their definitions omit.
 const TRANSFERS: &str = "
-    SELECT 1 AS step, format('ALTER TABLE %s OWNER TO %s', plain, relowner::regrole) AS statement
-    FROM pg_class WHERE oid = plain
+    SELECT 1 AS step, format('SELECT setval(pg_get_serial_sequence(%L, %L), last_value, is_called)
+        FROM %s.highwater_old_%s', plain, attname, relnamespace::regnamespace, objid) AS statement
+    FROM pg_depend JOIN pg_class c ON c.oid = objid AND relkind = 'S'
+    JOIN pg_attribute ON attrelid = refobjid AND attnum = refobjsubid
+    WHERE classid = 'pg_class'::regclass AND refobjid = plain AND deptype = 'i'
     UNION ALL
     SELECT 2, format('ALTER SEQUENCE %s OWNED BY %s.%I', objid::regclass, plain, attname)
     FROM pg_depend JOIN pg_sequence ON seqrelid = objid
@@ -64,7 +68,29 @@ const TRANSFERS: &str = "
     SELECT 5, format('GRANT %s ON %s TO %s%s', privilege_type, plain,
         CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END,
         CASE WHEN is_grantable THEN ' WITH GRANT OPTION' END)
-    FROM pg_class, aclexplode(relacl) WHERE oid = plain";
+    FROM pg_class, aclexplode(relacl) WHERE oid = plain
+    UNION ALL
+    SELECT 6, format('ALTER TABLE %s %s TRIGGER %I', plain,
+        CASE tgenabled WHEN 'D' THEN 'DISABLE' WHEN 'R' THEN 'ENABLE REPLICA' ELSE 'ENABLE ALWAYS' END, tgname)
+    FROM pg_trigger WHERE tgrelid = plain AND NOT tgisinternal AND tgenabled <> 'O'";
+
+/// Gives the `partitioned` table and each partition the owner of the old table. `ALTER TABLE` does not
+/// pass an owner on to partitions.
+const OWNERS: &str = "
+    FOR item IN SELECT relid, relowner FROM pg_partition_tree(partitioned), pg_class WHERE oid = plain LOOP
+        EXECUTE format('ALTER TABLE %s OWNER TO %s', item.relid, item.relowner::regrole);
+    END LOOP;";
+
+/// Does the same for the replica identity, without which a publication of all tables can reject updates.
+/// Each partition has its own part of the `replica_index`.
+const REPLICA_IDENTITIES: &str = "
+    FOR item IN
+        SELECT relid, CASE replica_identity WHEN 'f' THEN 'FULL' ELSE 'NOTHING' END AS clause
+        FROM pg_partition_tree(partitioned) WHERE replica_identity IN ('f', 'n')
+        UNION ALL
+        SELECT indrelid::regclass, format('USING INDEX %I', relname) FROM pg_partition_tree(to_regclass(replica_index))
+        JOIN pg_index ON indexrelid = relid JOIN pg_class c ON c.oid = relid
+    LOOP EXECUTE format('ALTER TABLE %s REPLICA IDENTITY %s', item.relid, item.clause); END LOOP;";
 
 /// Returns the statement that replaces the copy of `source` with a table that has its partitions.
 /// The statement changes nothing if it fails.
@@ -74,8 +100,11 @@ pub(in crate::definitions) fn partition_copy(source: &DefinedTable) -> String {
     // `names` lists the columns that are not generated. The spares are default partitions, which take
     // the rows that fit none of the source's.
     block(&format!(
-        "DECLARE plain regclass := {}; statements text[]; BEGIN
+        "DECLARE plain regclass := {oid}; partitioned regclass; statements text[];
+             replica_identity text; replica_index text; BEGIN
          LOCK {name}; {REFUSAL}
+         SELECT relreplident INTO replica_identity FROM pg_class WHERE oid = plain;
+         SELECT indexrelid::regclass::text INTO replica_index FROM pg_index WHERE indrelid = plain AND indisreplident;
          SELECT array_agg(statement ORDER BY step) INTO statements FROM ({TRANSFERS}) transfers;
          SELECT string_agg(quote_ident(attname), ', ') INTO names FROM pg_attribute
              WHERE attrelid = plain AND attnum > 0 AND NOT attisdropped AND attgenerated = '';
@@ -87,9 +116,11 @@ pub(in crate::definitions) fn partition_copy(source: &DefinedTable) -> String {
              {quoted_name}, plain, {key});
          {partitions} {spares};
          EXECUTE format('INSERT INTO %s (%s) OVERRIDING SYSTEM VALUE SELECT %2$s FROM %3$s', {quoted_name}, names, plain);
+         partitioned := {oid}; {OWNERS}
          FOR item IN SELECT unnest(statements) AS statement LOOP EXECUTE item.statement; END LOOP;
+         {REPLICA_IDENTITIES}
          END;",
-        regclass(&source.name),
+        oid = regclass(&source.name),
         quoted_name = literal(&name),
         key = literal(&source.partitioning),
         spares = add_spares(&source.name),
