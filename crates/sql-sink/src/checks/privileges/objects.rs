@@ -201,6 +201,12 @@ fn clause(group: &[&ObjectGrant], on: &str) -> String {
     format!("{}{on} TO {}{option}", privileges.join(", "), quoted(&group[0].grantee))
 }
 
+/// Describes the grants that only one `side` has.
+fn only_on_side(side: &str, grants: &[&ObjectGrant]) -> String {
+    let clauses: Vec<_> = grants.chunk_by(share_statement).map(|it| clause(it, "")).collect();
+    format!("only the {side} grants {}", clauses.join(" and "))
+}
+
 /// Returns true if an object's next owner has no CREATE of its own on the schema, in either database.
 /// Only a superuser can give an object to such a role.
 fn lacks_create(roles: &Roles<'_>, object: &OwnedObject, copy: &OwnedObject) -> bool {
@@ -224,18 +230,25 @@ impl ObjectPair<'_> {
         let surplus = uncovered_grants(&self.actual, &self.wanted);
         let mut parts = Vec::new();
         for (side, grants) in [("source", &missing), ("target", &surplus)] {
-            let clauses: Vec<_> =
-                grants.chunk_by(share_statement).map(|it| clause(it, "")).collect();
-            if !clauses.is_empty() {
-                parts.push(format!("only the {side} grants {}", clauses.join(" and ")));
+            if !grants.is_empty() {
+                parts.push(only_on_side(side, grants));
             }
         }
+
+        // The future owner's surplus privileges do not make the target more open.
+        let future_owner = self.objects.map(|[own, _]| roles.mapped(&own.owner));
+        let is_more_open = surplus.iter().any(|grant| Some(&*grant.grantee) != future_owner);
 
         let is_unprotected =
             self.objects.is_some_and(|[own, copy]| own.has_row_security && !copy.has_row_security);
         if is_unprotected && !missing.is_empty() {
-            let what = "are not copied, because the copy lacks the source's row security";
-            return Some(Fix::manual(&self.name, what, Impact::Essential, Vec::new()));
+            let mut what =
+                "are not copied, because the copy lacks the source's row security".to_owned();
+            if is_more_open {
+                what += &format!(", and {}", only_on_side("target", &surplus));
+            }
+            let fix = Fix::manual(&self.name, what, Impact::Essential, Vec::new());
+            return Some(Fix { is_more_open, ..fix });
         }
 
         if parts.is_empty() {
@@ -243,11 +256,9 @@ impl ObjectPair<'_> {
         }
 
         let what = format!("differ: {}", parts.join(", and "));
-        // The future owner's surplus privileges do not make the target more open.
-        let future_owner = self.objects.map(|[own, _]| roles.mapped(&own.owner));
         let fix = Fix::manual(&self.name, what, Impact::Essential, self.statements(true));
         Some(Fix {
-            is_more_open: surplus.iter().any(|grant| Some(&*grant.grantee) != future_owner),
+            is_more_open,
             // A grantor may have lost its access to the schema since.
             fallback: self.statements(false),
             ..fix.automatic_if(!self.is_shared && roles.controls(&self.owner))

@@ -79,6 +79,19 @@ fn a_copy_without_row_security_gets_no_grants() {
 }
 
 #[test]
+fn a_copy_without_row_security_still_reports_its_surplus_grants() {
+    let mut protected = view("admin", &["web"]);
+    protected["has_row_security"] = true.into();
+    let roles = json!({ "web": {} });
+    let fixes = fixes(
+        json!({ "roles": roles, "objects": [protected] }),
+        json!({ "roles": roles, "objects": [view("admin", &[""])] }),
+    );
+    assert!(fixes[0].is_more_open && fixes[0].statements.is_empty());
+    assert!(fixes[0].difference.text().contains("only the target grants SELECT TO PUBLIC"));
+}
+
+#[test]
 fn a_freeze_is_ignored_a_library_is_left_and_a_token_is_hidden() {
     let settings = ["app.key", "default_transaction_read_only", "session_preload_libraries"]
         .map(|name| json!({ "name": name, "value": "token" }));
