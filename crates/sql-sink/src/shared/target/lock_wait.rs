@@ -26,12 +26,15 @@ const MYSQL_QUERIES: [&str; 5] = [
      JOIN performance_schema.threads w ON w.thread_id = requesting_thread_id
      JOIN performance_schema.threads h ON h.thread_id = blocking_thread_id
      WHERE w.processlist_id = $1",
-    // Metadata locks, such as those of DDL.
+    // Metadata locks, such as those of DDL. The view lists every holder, also one whose lock does not
+    // conflict, so the strongest lock comes first.
     "SELECT wanted.object_name, h.processlist_id, h.processlist_user, '' FROM performance_schema.metadata_locks wanted
      JOIN performance_schema.metadata_locks held USING (object_type, object_schema, object_name)
      JOIN performance_schema.threads w ON w.thread_id = wanted.owner_thread_id
      JOIN performance_schema.threads h ON h.thread_id = held.owner_thread_id AND h.thread_id <> w.thread_id
-     WHERE w.processlist_id = $1 AND wanted.lock_status = 'PENDING' AND held.lock_status = 'GRANTED'",
+     WHERE w.processlist_id = $1 AND wanted.lock_status = 'PENDING' AND held.lock_status = 'GRANTED'
+     ORDER BY FIELD(held.lock_type, 'SHARED_WRITE', 'SHARED_UPGRADABLE', 'SHARED_READ_ONLY',
+         'SHARED_NO_WRITE', 'SHARED_NO_READ_WRITE', 'EXCLUSIVE') DESC",
     // The last two show only that the session waits: for a table, or for a row.
     "SELECT '', '', '', '' FROM information_schema.processlist WHERE id = $1 AND state LIKE 'Waiting for%lock'",
     "SELECT '', '', '', '' FROM information_schema.innodb_trx WHERE trx_mysql_thread_id = $1 AND trx_state = 'LOCK WAIT'",
@@ -93,7 +96,11 @@ impl fmt::Display for LockWait {
             return f.write_str(" in the target, held by another session");
         }
 
-        write!(f, " in the target, held by session {} of user {}", self.session, self.user)?;
+        write!(f, " in the target, held by session {}", self.session)?;
+        // A background process, such as autovacuum, has no user.
+        if !self.user.is_empty() {
+            write!(f, " of user {}", self.user)?;
+        }
         if !self.application.is_empty() {
             write!(f, " ({})", self.application)?;
         }
@@ -115,6 +122,7 @@ mod tests {
             described(["orders", "71", "ann", "psql"]),
             "a lock on table orders in the target, held by session 71 of user ann (psql)"
         );
+        assert_eq!(described(["", "71", "", ""]), "a lock in the target, held by session 71");
         assert_eq!(described([""; 4]), "a lock in the target, held by another session");
     }
 }
