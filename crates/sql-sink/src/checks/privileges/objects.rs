@@ -1,4 +1,6 @@
 //! Compares the owners and privileges of PostgreSQL objects with those of their copies. No I/O.
+//!
+//! `Roles` answers for the target: it `controls` a role whose rights the target's user has.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +9,7 @@ use highwater_verify::{Engine, TableName};
 
 use super::catalog::{ObjectGrant, OwnedObject, PrivilegeCatalog};
 use super::own_defaults::OwnDefaults;
-use super::roles::{Roles, is_superuser, quoted};
+use super::roles::{Roles, is_superuser, quoted as quoted_role};
 use super::{Fix, PrivilegeScope};
 
 /// An object of the target, or one of its lists of default privileges, beside the source's.
@@ -33,6 +35,7 @@ pub(super) struct ObjectPair<'a> {
 pub(super) fn pairs<'a>(roles: &Roles<'a>, scope: &PrivilegeScope) -> Vec<ObjectPair<'a>> {
     let schemas: BTreeMap<_, _> =
         scope.copies.iter().map(|(from, to)| (&*from.schema, &*to.schema)).collect();
+    // A column's sequence is identified by its table's name and its `numbered_column`, not by its own name.
     let key = |object: &OwnedObject, schema: &str, name: &str| {
         [&*object.kind, schema, name, &object.numbered_column].map(str::to_owned)
     };
@@ -61,6 +64,7 @@ pub(super) fn pairs<'a>(roles: &Roles<'a>, scope: &PrivilegeScope) -> Vec<Object
         let Some(copy) = copies.get_mut(&copy_key).and_then(Vec::pop) else { continue };
         let keyword = if copy.kind == "SERVER" { "FOREIGN SERVER" } else { &copy.kind };
         let mut wanted = translated(roles, &object.grants, [&object.owner, &copy.owner]);
+        // Grants from the target's own default privileges stay, although the source lacks them.
         wanted.extend(own_defaults.on_object(copy));
 
         // Highwater's own user must still reach its tables, and be able to apply late changes.
@@ -96,7 +100,7 @@ pub(super) fn pairs<'a>(roles: &Roles<'a>, scope: &PrivilegeScope) -> Vec<Object
         pair.wanted.extend(own_defaults.in_list(&list));
         let [owner, schema, kind] = list;
         let mut name = format!("default privileges of {owner} on {}", kind.to_lowercase());
-        let mut prefix = format!("ALTER DEFAULT PRIVILEGES FOR ROLE {} ", quoted(&owner));
+        let mut prefix = format!("ALTER DEFAULT PRIVILEGES FOR ROLE {} ", quoted_role(&owner));
         let mut is_shared = scope.is_shared();
         if !schema.is_empty() {
             name += &format!(" in {schema}");
@@ -108,7 +112,8 @@ pub(super) fn pairs<'a>(roles: &Roles<'a>, scope: &PrivilegeScope) -> Vec<Object
     pairs
 }
 
-/// Returns the grants of both sides' default privileges, by role, schema and kind of object.
+/// Returns the grants of both sides' default privileges, by role, schema and kind of object. A side
+/// without such an entry gets `initial`, the privileges that PostgreSQL gives by itself.
 fn default_pairs<'a>(
     roles: &Roles<'a>,
     schemas: &BTreeMap<&str, &str>,
@@ -198,7 +203,7 @@ fn clause(group: &[&ObjectGrant], on: &str) -> String {
     };
     let privileges: Vec<_> = group.iter().map(privilege).collect();
     let option = if group[0].is_grantable { " WITH GRANT OPTION" } else { "" };
-    format!("{}{on} TO {}{option}", privileges.join(", "), quoted(&group[0].grantee))
+    format!("{}{on} TO {}{option}", privileges.join(", "), quoted_role(&group[0].grantee))
 }
 
 /// Describes the grants that only one `side` has.
@@ -218,6 +223,7 @@ fn lacks_create(roles: &Roles<'_>, object: &OwnedObject, copy: &OwnedObject) -> 
 
 /// Returns whether a schema grants CREATE to a role itself, or `None` if the catalog lacks the schema.
 fn may_create(catalog: &PrivilegeCatalog, schema: &str, role: &str) -> Option<bool> {
+    // `objects.sql` lists the database and the schemas first, which keeps this search short.
     let mut schemas =
         catalog.objects.iter().take_while(|it| matches!(&*it.kind, "DATABASE" | "SCHEMA"));
     let schema = schemas.find(|it| it.kind == "SCHEMA" && it.schema == schema)?;
@@ -268,7 +274,7 @@ impl ObjectPair<'_> {
     /// Returns the statements that replace all privileges, so that they also have the source's order.
     fn statements(&self, keeps_grantors: bool) -> Vec<String> {
         let Self { prefix, subject, owner, .. } = self;
-        let holders: BTreeSet<_> = self.actual.iter().map(|it| quoted(&it.grantee)).collect();
+        let holders: BTreeSet<_> = self.actual.iter().map(|it| quoted_role(&it.grantee)).collect();
         let revoke = |holder| format!("{prefix}REVOKE ALL ON {subject} FROM {holder} CASCADE;");
         let mut statements: Vec<_> = holders.iter().map(revoke).collect();
 
@@ -276,7 +282,7 @@ impl ObjectPair<'_> {
             let sql = format!("{prefix}GRANT {};", clause(group, &format!(" ON {subject}")));
             statements.push(match &group[0].grantor {
                 other if keeps_grantors && other != owner => {
-                    format!("SET ROLE {}; {sql} RESET ROLE;", quoted(other))
+                    format!("SET ROLE {}; {sql} RESET ROLE;", quoted_role(other))
                 }
                 _ => sql,
             });
@@ -308,7 +314,8 @@ impl ObjectPair<'_> {
         let wanted = roles.mapped(&object.owner);
         let user = &roles.target.user;
 
-        // A column's sequence follows its table, and a missing role has its own difference.
+        // A column's sequence follows its table, and a missing role has its own difference. Built-in
+        // objects keep their owner, and so does whatever a managed service's role owns on either side.
         let stays = object.keeps_owner || !copy.numbered_column.is_empty() || !roles.exists(wanted);
         if stays || wanted == copy.owner || roles.target.is_vendors(&copy.owner) {
             return None;
@@ -319,20 +326,25 @@ impl ObjectPair<'_> {
         let is_minor = is_database || is_superuser(roles.source, &object.owner);
         if !is_minor && !roles.controls(wanted) {
             let what = format!("cannot get its objects, because user {user} is not a member of it");
-            let sql = vec![format!("GRANT {} TO {};", quoted(wanted), quoted(user))];
+            let sql = vec![format!("GRANT {} TO {};", quoted_role(wanted), quoted_role(user))];
             return Some(Fix::manual(&format!("role {wanted}"), what, Impact::Essential, sql));
         }
 
+        let creates_databases = roles.target.roles.get(user).is_some_and(|it| it.creates_databases);
         let is_allowed = !self.is_shared
             && roles.controls(wanted)
             && roles.controls(&copy.owner)
-            && (!is_database || roles.target.roles.get(user)?.creates_databases);
-        let mut sql =
-            vec![format!("ALTER {} {} OWNER TO {};", copy.kind, copy.identity, quoted(wanted))];
+            && (!is_database || creates_databases);
+        let mut sql = vec![format!(
+            "ALTER {} {} OWNER TO {};",
+            copy.kind,
+            copy.identity,
+            quoted_role(wanted)
+        )];
         if lacks_create(roles, object, copy) {
             let schema = Engine::Postgres.quoted(&copy.schema);
-            sql.insert(0, format!("GRANT CREATE ON SCHEMA {schema} TO {};", quoted(wanted)));
-            sql.push(format!("REVOKE CREATE ON SCHEMA {schema} FROM {};", quoted(wanted)));
+            sql.insert(0, format!("GRANT CREATE ON SCHEMA {schema} TO {};", quoted_role(wanted)));
+            sql.push(format!("REVOKE CREATE ON SCHEMA {schema} FROM {};", quoted_role(wanted)));
         }
 
         let fix = Fix::manual(

@@ -7,7 +7,12 @@ use sha2::{Digest as _, Sha256};
 
 use super::item::{DefinitionItem, ItemClass};
 
-/// Complements the `CreatedObjects` record of each table.
+/// One record for all of a sink's copied objects, such as views, routines and triggers. Each table also
+/// has a `CreatedObjects` record of its indexes, constraints and defaults. An item that either lists is
+/// Highwater's.
+///
+/// An item's *key* is its kind and name, which are the same in both databases. Its *id* identifies the
+/// existing object in the target, and in PostgreSQL contains the OID.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(in crate::definitions) struct DefinitionLedger {
@@ -31,14 +36,17 @@ fn digest(source: &DefinitionItem, target: &DefinitionItem) -> String {
     base16ct::lower::encode_string(&hash[..16])
 }
 
-/// Returns true if the ledger tracks the items of this class.
+/// Returns true if the ledger tracks the items of this class. Tables, columns and column rules follow the
+/// sink's mappings. Implicit names and the order of triggers come with other objects. Highwater never
+/// creates the `Uncopied` and `Local` items.
 fn is_recorded(item: &DefinitionItem) -> bool {
     use ItemClass::{Column, ColumnRule, Local, Name, Table, TriggerOrder, Uncopied};
     !matches!(item.class(), Table | Column | ColumnRule | Name | Uncopied | Local | TriggerOrder)
 }
 
 impl DefinitionLedger {
-    /// Takes over an item of the target. An extension stays the operator's, because it can hold data.
+    /// Takes over an item of the target. A `Container`, which is a schema or an extension, stays the
+    /// operator's, because it can hold data.
     pub(super) fn adopt(&mut self, item: &DefinitionItem) {
         if is_recorded(item) && item.class() != ItemClass::Container {
             self.owned.insert(item.id());

@@ -44,9 +44,10 @@ pub(crate) struct Shape {
     pub(crate) id: u64,
     pub(crate) table: TableName,
     /// The source connector's `topic.prefix` and the source table's full name, if the records have
-    /// them.
+    /// them. It is derived from `source_names`, and stored mappings are compared with it.
     pub(crate) source: Option<(String, String)>,
-    /// The source table and log position of the first record that had this column layout.
+    /// The source table and log position of the first record that had this column layout. It only
+    /// serves to detect a target that is the record's source.
     pub(crate) provenance: Option<Provenance>,
     /// The target table's columns: first those from the record, then any that `write.mode` adds,
     /// such as `__deleted`.
@@ -59,10 +60,12 @@ pub(crate) struct Shape {
     /// Whether the column types come from a description of the source table. If not, a text field
     /// may hold a value of any type.
     pub(crate) is_described: bool,
+    /// The ids by which the table is followed across renames. `None` if its description has no ids.
     pub(crate) identity: Option<SourceIdentity>,
     /// The foreign keys whose actions, such as `ON DELETE CASCADE`, a change to this table can
     /// trigger. The source does not log the effects of these actions.
     pub(super) cascades: Option<Arc<super::Cascades>>,
+    /// The separate names in the `source` field of the record's envelope.
     pub(super) source_names: EnvelopeNames,
     /// The indexes of the columns that form the record's key. With `write.mode=history`, the target
     /// table has a different key.
@@ -113,6 +116,7 @@ impl Shape {
                 columns.splice(..0, COORDINATES.map(|(name, kind)| (name.to_owned(), kind.into())));
                 COORDINATES.map(|(name, _)| name.to_owned()).into()
             }
+            // A layout without columns, such as a truncate's, cannot have the configured key fields.
             _ if settings.key_fields.is_empty() || columns.is_empty() => key,
             _ => settings.key_fields.clone(),
         };
@@ -136,6 +140,7 @@ impl Shape {
         };
 
         columns.extend(added.iter().map(|(name, kind)| ((*name).to_owned(), (*kind).into())));
+        // Two names that differ only in case collide here. The plan reports that, and no row is inserted.
         let column = |(name, column_type): (String, ColumnType)| ShapeColumn {
             id: ids.get(&name).cloned(),
             name: if settings.keeps_case { name } else { name.to_lowercase() },
@@ -173,7 +178,7 @@ impl Shape {
     }
 
     /// Returns a shape for the same table without columns and ids. Such a shape never creates or
-    /// alters a table.
+    /// alters a table. It keeps `fields`, so no row may be decoded with it.
     pub(crate) fn bare(&self) -> Arc<Self> {
         self.modified(|bare| {
             bare.columns.clear();
@@ -207,6 +212,7 @@ impl Shape {
     /// Returns a clone whose key omits the [`SOURCE_PARTITION`] column, if the shortened key equals
     /// one of the target table's unique `keys`. Otherwise returns `self` unchanged.
     pub(crate) fn keyed_for(self: &Arc<Self>, keys: &[Vec<String>]) -> Arc<Self> {
+        // With `Membership::Column`, `add_partition_column` has appended that column to the key.
         let has_column = self.partition().is_some_and(|own| own.membership == Membership::Column);
         let short_key = self.key.split_last().map_or(&[][..], |(_, short_key)| short_key);
         let equals_short_key = |key: &Vec<String>| {
@@ -311,6 +317,8 @@ pub(crate) fn target_table(
         Origin::MySql => (table.schema.clone(), None),
         _ => (Some(database.to_owned()), table.schema.clone()),
     };
+    // These are the names that the table's records will have. A trail's topic has the name of its source
+    // connector's `topic.prefix`, and only Oracle's tables are named differently because of their connector.
     let name = Some(topic.to_owned());
     let table = Some(table.table.clone());
     let connector = if origin == Origin::Oracle { Some("oracle".to_owned()) } else { None };

@@ -18,6 +18,7 @@ use crate::write::Entry;
 pub(super) struct StoppedTable {
     /// The id of the table's mapping.
     pub(super) id: String,
+    /// The name of the copy. After a rename, `CatchUp` updates it from the mapping at its next check.
     pub(super) name: TableName,
     /// The offset of the rejected record, if it is known.
     pub(super) offset: Option<i64>,
@@ -41,6 +42,7 @@ impl StoppedTable {
     }
 
     /// Returns true if following `shape` alters at most the columns of the copy, under its present name.
+    /// The shape's `identity` describes the change, such as a drop or the table's earlier name.
     fn alters_only_columns(&self, shape: &Shape) -> bool {
         shape.table == self.name && changes_only_columns(shape)
     }
@@ -48,11 +50,12 @@ impl StoppedTable {
     /// Returns true if the record would alter the copy's columns, and must wait for the next probe.
     fn defers(&self, entry: &Entry, Change { shape, action, .. }: &Change) -> bool {
         let is_rejected = self.offset == Some(entry.record.offset);
-        // A begin mark waits only if the target has rejected its columns. A later one resumes.
         let may_alter = match action {
             Action::Alter => true,
-            // A truncate has the table's columns too. The read removes the rows instead.
+            // A truncate also brings the copy's columns up to date, so it waits while they are in
+            // doubt. The read then removes the rows instead.
             Action::Truncate => is_rejected || self.schema_change.is_some(),
+            // A begin mark waits only if the target has rejected its columns. A later one resumes.
             Action::SnapshotBegin => is_rejected,
             _ => false,
         };
@@ -74,7 +77,8 @@ impl StoppedTable {
             return false;
         }
 
-        // A schema change that is applied now includes the deferred one.
+        // A schema change that is applied now includes the deferred one, unless it is an older record
+        // that is seen again, or lacks the ids by which columns are matched.
         let may_alter = matches!(change.action, Action::Alter | Action::Truncate);
         if may_alter && is_newest && change.shape.identity.is_some() {
             self.schema_change = None;
@@ -127,8 +131,8 @@ impl StoppedTable {
     }
 }
 
-/// Makes a begin mark bring the copy's columns up to date, which other marks do not. Other records are
-/// left unchanged.
+/// Makes a begin mark bring the copy's columns up to date, which other marks do not. The flag
+/// `resumes_table` has no other effect, so a deferred mark gets it too. Other records are left unchanged.
 fn make_begin_mark_alter_table(entry: &mut Entry) {
     let Some(Change { shape, action: Action::SnapshotBegin, .. }) = &mut entry.change else {
         return;
