@@ -138,12 +138,25 @@ impl DestinationShape {
                 // No consent helps a table for which the condition cannot be evaluated.
                 (Unreviewed::Table(_), Unreviewed::Table(TableWait::Lacks(_))) => continue,
                 (Unreviewed::Table(_), Unreviewed::Table(_)) if !releases_all => continue,
+                // A rule releases a table, but not the columns that were added to it while it waited.
+                (Unreviewed::Table(_), Unreviewed::Held(new)) if !releases_all => {
+                    review.released.push(table.table.clone());
+                    still_unreviewed = new;
+                }
                 (Unreviewed::Table(_), _) => review.released.push(table.table.clone()),
                 // Only the columns that the new rules cover are released.
                 (Unreviewed::Held(old), Unreviewed::Held(new)) if !releases_all => {
                     still_unreviewed.extend(old.iter().copied().filter(|at| new.contains(at)));
                     review.release_columns(table, old.iter().filter(|at| !new.contains(at)));
                 }
+                // The rule that released the table is gone. The table stays, and so does the hold on
+                // its columns.
+                (Unreviewed::Held(old), Unreviewed::Table(_))
+                    if !releases_all && self.spec().holds_new() =>
+                {
+                    still_unreviewed = old;
+                }
+                // Either everything is released, or `new` is no longer hold.
                 (Unreviewed::Held(old), _) => review.release_columns(table, old.iter()),
                 // An unrelated change must not end the warning.
                 (Unreviewed::Sent(old), Unreviewed::Sent(new)) => {

@@ -300,6 +300,28 @@ fn a_review_releases_only_on_request_and_keeps_the_digest() {
 }
 
 #[test]
+fn a_later_column_still_waits_when_its_table_gets_or_loses_a_rule() {
+    let newest = table("2", "notes", 2, "id tenant body");
+    let versions = [users(), table("2", "notes", 1, "id tenant"), newest.clone()];
+    let tables = [ReviewedTable { description: newest, was_selected: true }];
+    let plain = reviewed(Some("hold"), None);
+    let filtered = reviewed(Some("hold"), Some("tenant = 'a'"));
+
+    for (earlier, shape, released, expected) in [
+        (&plain, &filtered, "s.notes", "id tenant body* (tenant)"),
+        (&filtered, &plain, "", "id tenant body*"),
+    ] {
+        let review = shape.review(earlier, &lineage(&versions), &tables, false);
+        assert_eq!(review.released.join(" "), released);
+        let spec = shape.spec().clone().with_reviewed(Some(review.reviewed));
+        assert_eq!(sent(&DestinationShape::new(spec, None).unwrap(), &versions), expected);
+
+        let review = shape.review(earlier, &lineage(&versions), &tables, true);
+        assert!(review.reviewed["s.notes"].contains("body"));
+    }
+}
+
+#[test]
 fn a_column_that_a_webhook_or_stream_leaves_out_causes_no_warning() {
     let lineage = lineage(&[users(), table("1", "users", 2, "id email region phone")]);
     let all = Rules::default();
