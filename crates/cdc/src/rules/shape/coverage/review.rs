@@ -16,6 +16,10 @@
 //! tables without their own. An *ancestry* has the other names of a table or column, so that a
 //! rename neither releases nor holds anything. A column's name is *sensitive* if a rule masks or
 //! tests it in any table.
+//!
+//! A table's *originals* are the tables whose rows it may hold: those from which it inherits, and
+//! those that it is named after, as `orders_new` is after `orders`. An original is `resembled` if
+//! inheritance or the columns confirm the relation. Only then does its review count for the table.
 
 use std::collections::BTreeSet;
 
@@ -225,7 +229,8 @@ impl DestinationShape {
             if let Some(wait) = self.later_table_wait(lineage, table, &ancestry, &entries) {
                 return Unreviewed::Table(wait);
             }
-            // A rule has released the table, with the columns that it had at first.
+            // A rule has released the table, with the columns of its first description. Those that
+            // were added since then are later columns.
             reviewed.extend(ancestry.first.columns.iter().map(|column| &column.name));
         } else if let Some(name) =
             self.sensitive_name_in_replacement(lineage, table, &ancestry, &entries, &reviewed)
@@ -308,7 +313,8 @@ impl DestinationShape {
     ) -> Option<String> {
         // A tested key proves nothing, since most tables have an `id`.
         let rules = if column.key { SensitiveRules::Masks } else { rules };
-        // A renamed column still has its values, so a rename releases nothing.
+        // A renamed column still has its values, so a rename releases nothing. Its names in newer
+        // versions are omitted, and make only those versions wait.
         let mut names = others.former.iter().chain([&column.name]);
         names.find(|name| self.is_sensitive(lineage, name, rules)).cloned()
     }
@@ -357,7 +363,10 @@ fn later_columns(
 
     let mut later = Vec::new();
     for (at, (column, others)) in table.columns.iter().zip(&ancestry.columns).enumerate() {
+        // `others.later` has the column's names in newer versions. A plan stores the newest name,
+        // which must also release the rows from before a rename.
         let mut names = others.former.iter().chain(&others.later).chain([&column.name]);
+        // Without a list of columns, only a mask hides one. A condition does not.
         if !names
             .any(|name| reviewed.contains(name) || entries.iter().any(|it| it.spec.hides(name)))
         {
