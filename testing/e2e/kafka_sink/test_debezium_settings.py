@@ -82,6 +82,22 @@ class DebeziumSettings(BusTest):
         self.assertEqual([it["key"] for it in records], [*['{"note":"old order"}'] * 2, *['{"note":"new"}'] * 2, None])
         self.export_has_empty_plan()
 
+    def test_key_columns_of_a_published_root_need_the_old_rows_of_its_partitions(self):
+        self.start_bus()
+        self.sql("""CREATE TABLE visits (id int PRIMARY KEY, page text) PARTITION BY RANGE (id);
+            CREATE TABLE visits_1 PARTITION OF visits DEFAULT; INSERT INTO visits VALUES (1, 'home')""")
+        bus = self.destination(NOT_COMPACTED | NO_TOMBSTONES | {"message.key.columns": "public.visits:page"})
+        self.write({"bus": bus}, tables=["visits"], settings={"publish.via.partition.root": "true"})
+
+        refusal = " ".join(self.apply("--yes", code=3).split())
+        for table in ("visits", "visits_1"):
+            self.assertIn(f"public.{table} REPLICA IDENTITY FULL", refusal)
+
+        self.apply("--yes", "--set-replica-identity")
+        self.gets("bus.visits", 1)
+        self.sql("DELETE FROM visits")
+        self.assertEqual([it["key"] for it in self.gets("bus.visits", 2)], ['{"page":"home"}'] * 2)
+
     def test_converters_choose_the_formats_of_keys_and_values(self):
         registry = start_registry()
         self.addCleanup(registry.stop)

@@ -2,6 +2,7 @@
 //!
 //! The setting chooses the columns of each record's key. A delete has only its old row to take them
 //! from, and PostgreSQL logs columns outside the primary key only with `REPLICA IDENTITY FULL`.
+//! An identity `USING INDEX` that has the chosen columns would do too, but is not recognized.
 
 use highwater_cdc::columns::ColumnRules;
 use highwater_connector::{Config, qualified_name};
@@ -13,16 +14,19 @@ use super::CommandResult;
 use crate::settings::debezium::{chosen_key, pattern_names};
 use crate::settings::keys::KEY_COLUMNS;
 
-/// The tables of which PostgreSQL logs only the key of a deleted row.
+/// The ordinary and partitioned tables of which PostgreSQL sends only the key of a deleted row.
 const WITHOUT_OLD_ROWS: &str = "
     SELECT nspname::text, relname::text, format('%I.%I', nspname, relname)
-    FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE relkind = 'r' AND relreplident <> 'f'";
+    FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+    WHERE relkind IN ('r', 'p') AND relreplident <> 'f'";
 
 /// Fails if the setting names a column that the sink does not get, or one that a delete would lack.
+/// `publishes_roots` tells whether a partition's changes arrive under its partitioned table's name.
 pub(super) async fn check(
     setting: &str,
     source: Option<&mut Database>,
     received: &ReceivedTables,
+    publishes_roots: bool,
 ) -> CommandResult<()> {
     // The sink's own validation reports an invalid setting.
     let rules =
@@ -32,7 +36,7 @@ pub(super) async fn check(
     }
 
     let mut all_columns = Vec::new();
-    let mut needing_old_rows = Vec::new();
+    let mut rekeyed = Vec::new();
     for (name, table) in &received.tables {
         let columns: Vec<_> = table.columns.iter().map(|it| it.name.clone()).collect();
         for prefix in pattern_names(name) {
@@ -40,7 +44,7 @@ pub(super) async fn check(
         }
         let key = chosen_key(&rules, name, &columns).unwrap_or_default();
         if key.iter().any(|at| !table.columns[*at].is_key) {
-            needing_old_rows.push(name.clone());
+            rekeyed.push(name.clone());
         }
     }
 
@@ -55,10 +59,34 @@ pub(super) async fn check(
 
     match source {
         Some(source) if source.engine == Engine::Postgres => {
-            require_old_rows(source, &needing_old_rows).await
+            require_old_rows(source, &needing_old_rows(received, &rekeyed, publishes_roots)).await
         }
         _ => Ok(()),
     }
+}
+
+/// Returns the tables that need `FULL`, if the keys of the `rekeyed` ones have columns outside the
+/// primary key. Partitions do not inherit the replica identity, so a published root needs it
+/// together with each of its partitions.
+fn needing_old_rows(
+    received: &ReceivedTables,
+    rekeyed: &[String],
+    publishes_roots: bool,
+) -> Vec<String> {
+    let mut needed = Vec::new();
+    for (name, table) in &received.tables {
+        let is_needed = if table.is_partitioned {
+            let is_root = !table.parents.iter().any(|it| received.tables.contains_key(it));
+            publishes_roots && is_root && rekeyed.contains(name)
+        } else {
+            rekeyed.contains(name)
+                || publishes_roots && table.parents.iter().any(|it| rekeyed.contains(it))
+        };
+        if is_needed {
+            needed.push(name.clone());
+        }
+    }
+    needed
 }
 
 /// Fails if PostgreSQL does not log the whole old rows of one of the `needed` tables.

@@ -145,16 +145,17 @@ impl Target for KafkaTarget {
             }
         }
 
+        // A partitioned table's changes arrive either under its outermost table's name, or under its partitions'.
+        let publishes_roots = is_set(&draft.source_config, "publish.via.partition.root", "true");
         key_columns::check(
             sink[KEY_COLUMNS].as_str().unwrap_or_default(),
             source.as_mut(),
             &received,
+            publishes_roots,
         )
         .await?;
 
         let narrowing = draft.narrowing(api).await?;
-        // A partitioned table's changes arrive either under its outermost table's name, or under its partitions'.
-        let publishes_roots = is_set(&draft.source_config, "publish.via.partition.root", "true");
         let published = received.tables.iter().filter(|(_, table)| match publishes_roots {
             true => !table.parents.iter().any(|parent| received.tables.contains_key(parent)),
             false => !table.is_partitioned,
