@@ -143,7 +143,11 @@ pub(super) fn read_registry(
         };
     };
     for url in config.list(REGISTRY_URL) {
-        if url.contains(['@', '\\']) {
+        // URL parsers disagree about the host of such a URL, which the allow-list must know.
+        if url.contains('\\') {
+            return Err(Problem::new(REGISTRY_URL, "must have no backslash"));
+        }
+        if url.contains('@') {
             return Err(Problem::new(
                 REGISTRY_URL,
                 format!("must have no login; set {REGISTRY_LOGIN}"),
@@ -213,6 +217,17 @@ mod tests {
 
         let config = Config::default().with(REGISTRY_URL, "https://registry.example");
         assert!(read_registry(&config, &server).is_err());
+    }
+
+    #[test]
+    fn a_registry_url_is_rejected_for_its_own_mistake() {
+        for (url, mistake) in
+            [("https://me@registry.example", "login"), ("https://registry.example\\a", "backslash")]
+        {
+            let config = Config::default().with(REGISTRY_URL, url);
+            let problem = read_registry(&config, &Caller::Command).unwrap_err();
+            assert!(problem.message.contains(mistake), "{url}");
+        }
     }
 
     #[test]
