@@ -42,7 +42,7 @@ pub(super) struct OutboxCache {
 /// Whether the caller must still apply a record.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum OutboxOutcome {
-    /// The record was published as an event, or is ignored.
+    /// The record was published as an event, waits in the trail, or is ignored.
     Handled,
     /// The record is of another table that the destination gets.
     OtherTable,
@@ -63,7 +63,7 @@ enum EncodedEvent {
     Record(OutgoingRecord),
     /// The cluster refuses the event's topic.
     Refused(ConnectorError),
-    /// The message is no event, for this reason.
+    /// The message is no event, because it is not transactional. The text says so to the user.
     LeftOut(String),
     /// The message has another prefix.
     Foreign,
@@ -124,6 +124,8 @@ impl Publisher {
         record: &LogRecord,
         change: &ChangeEvent<'_>,
     ) -> Result<OutboxOutcome> {
+        // An event that is not due was delivered by an earlier task, or waits with the held outbox.
+        // The task that ends the hold reads it again.
         match self.outbox_role(record, change).await? {
             OutboxRole::Event if self.holds.is_outbox_due(record.offset) => {}
             OutboxRole::Event | OutboxRole::Ignored => return Ok(OutboxOutcome::Handled),
@@ -136,8 +138,10 @@ impl Publisher {
                 self.rows += 1;
             }
             EncodedEvent::Refused(error) => self.hold_outbox(record, change.hw.clone(), error)?,
-            // Nobody can correct a message, so a hold would only delay the events after it.
+            // No setting makes such a message an event, so a hold would never end. A message with an
+            // invalid topic or size is a bad record like a row, because a setting can fix that.
             EncodedEvent::LeftOut(why) => {
+                // `events` has the warnings of `mode: events`, which an outbox requires.
                 if let Some(events) = &mut self.events {
                     events.note_left_out(record, &why);
                 }
@@ -161,6 +165,7 @@ impl Publisher {
         let Some(table) = change.qualified_table() else { return Ok(OutboxRole::OtherTable) };
         let aliases = self.aliases(table, change).await?;
         let aliases = aliases.as_deref();
+        // A destination without a list of tables ignores all but the outbox's.
         Ok(if outbox.ignores(change, aliases, settings.selection.lists_tables()) {
             OutboxRole::Ignored
         } else if !outbox.has_table(table, aliases) {
@@ -242,6 +247,7 @@ impl Publisher {
         }
         let mut aliases = lineage.aliases(&key);
         if aliases.is_none() && change.table_key().is_none() {
+            // Until that description exists, the table's previous version supplies the names.
             aliases = lineage.aliases_before(&key);
         }
 
@@ -282,6 +288,9 @@ impl Publisher {
 
     /// Creates an event's topic if necessary, unless the sink uses that name for something else. The
     /// inner error is the cluster's refusal of this topic.
+    ///
+    /// The result is cached. If a table gets the same topic afterwards, both write to it until the
+    /// topic is opened again, as by the next task.
     async fn open_outbox_topic(
         &mut self,
         record: &LogRecord,
@@ -291,12 +300,16 @@ impl Publisher {
         if own.any(|topic| is_same_topic(topic, &name)) {
             return Err(rejected(record, "names the state topic or the topic of a table"));
         }
+        // The side topics are those for heartbeats and transactions.
         if let Some(rival) = self.side.names.collision(&name) {
             return Err(rejected(record, &format!("names {rival}")));
         }
 
+        // Report progress, so that opening many topics in one batch does not count as a stall.
         self.reporter.step()?;
-        let wanted = self.topics.settings.table_topic(&name, true);
+        // Events are keyed by their aggregate, so the configured `cleanup.policy` applies.
+        let has_key = true;
+        let wanted = self.topics.settings.table_topic(&name, has_key);
         let cluster = &self.topics.cluster;
         // Kafka never accepts a name that collides with an existing topic's, so the event is a bad
         // record. `ensure` reports any other failure.

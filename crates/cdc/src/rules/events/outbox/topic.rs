@@ -28,7 +28,8 @@ const fn is_topic_character(letter: char) -> bool {
     letter.is_ascii_alphanumeric() || matches!(letter, '.' | '_' | '-')
 }
 
-/// Returns true if Highwater uses such a topic itself, for this trail or for that of any pipeline.
+/// Returns true for `trail`, for the side topics of any pipeline, and for internal topics. Another
+/// pipeline's trail is not recognized, but no placeholder can select it, since it has no dot.
 fn is_own_topic(topic: &str, trail: &str) -> bool {
     // The name of a pipeline, and so of its trail, has no dot.
     let pipeline = topic.split('.').next().unwrap_or_default();
@@ -42,6 +43,7 @@ fn is_own_topic(topic: &str, trail: &str) -> bool {
 }
 
 impl TopicPattern {
+    /// Validates a pattern. The caller has already rejected an empty one.
     pub(super) fn parse(text: &str) -> Result<Self, OutboxMistake> {
         // The checks use the shortest name that the pattern can give. The trail is not known yet.
         let example = text.replace(AGGREGATE_TYPE_PLACEHOLDER, "x").replace(TYPE_PLACEHOLDER, "x");
