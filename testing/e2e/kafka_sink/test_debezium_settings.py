@@ -98,6 +98,17 @@ class DebeziumSettings(BusTest):
         self.sql("DELETE FROM visits")
         self.assertEqual([it["key"] for it in self.gets("bus.visits", 2)], ['{"page":"home"}'] * 2)
 
+    def test_the_format_row_needs_the_old_rows_of_a_published_root(self):
+        self.start_bus()
+        self.sql("""CREATE TABLE visits (id int PRIMARY KEY, page text) PARTITION BY RANGE (id);
+            CREATE TABLE visits_1 PARTITION OF visits DEFAULT; ALTER TABLE visits_1 REPLICA IDENTITY FULL""")
+        bus = self.destination(format="row")
+        self.write({"bus": bus}, tables=["visits"], settings={"publish.via.partition.root": "true"})
+        self.assertIn("public.visits REPLICA IDENTITY FULL", " ".join(self.apply("--yes", code=3).split()))
+
+        self.sql("ALTER TABLE visits REPLICA IDENTITY FULL")
+        self.apply("--yes")
+
     def test_converters_choose_the_formats_of_keys_and_values(self):
         registry = start_registry()
         self.addCleanup(registry.stop)

@@ -11,6 +11,7 @@ use highwater_control::kind::rejected;
 use highwater_verify::{Database, Engine};
 
 use super::CommandResult;
+use super::whole_rows::is_outermost;
 use crate::settings::debezium::{chosen_key, pattern_names};
 use crate::settings::keys::KEY_COLUMNS;
 
@@ -76,8 +77,7 @@ fn needing_old_rows(
     let mut needed = Vec::new();
     for (name, table) in &received.tables {
         let is_needed = if table.is_partitioned {
-            let is_root = !table.parents.iter().any(|it| received.tables.contains_key(it));
-            publishes_roots && is_root && rekeyed.contains(name)
+            publishes_roots && is_outermost(table, received) && rekeyed.contains(name)
         } else {
             rekeyed.contains(name)
                 || publishes_roots && table.parents.iter().any(|it| rekeyed.contains(it))

@@ -24,7 +24,7 @@ use serde_json::{Map, Value};
 
 use super::checks::{ClusterCheck, PlannedTable};
 use super::verifier::TopicVerifier;
-use super::whole_rows::Omissions;
+use super::whole_rows::{Omissions, is_outermost};
 use super::{CommandResult, command_error, key_columns, read_settings, registry, settings_of};
 use crate::connector::CLASS;
 use crate::encode::NEEDS_ROW_FORMAT;
@@ -131,13 +131,16 @@ impl Target for KafkaTarget {
             return Ok(());
         };
 
+        // A partitioned table's changes arrive either under its outermost table's name, or under its partitions'.
+        let publishes_roots = is_set(&draft.source_config, "publish.via.partition.root", "true");
+
         // The format `row` cannot mark a value that an update omits. A copy in another format gets a note.
         let is_row = is_set(&sink, FORMAT, "row");
         let is_copy = !is_set(&sink, MODE, "events") && !has_only_outbox(&sink);
         if (is_row || is_copy)
             && let Some(source) = &mut source
         {
-            let omissions = Omissions::find(api, draft, source, &received).await?;
+            let omissions = Omissions::find(api, draft, source, &received, publishes_roots).await?;
             if is_row {
                 omissions.require_none()?;
             } else if let Some(note) = omissions.into_note() {
@@ -145,8 +148,6 @@ impl Target for KafkaTarget {
             }
         }
 
-        // A partitioned table's changes arrive either under its outermost table's name, or under its partitions'.
-        let publishes_roots = is_set(&draft.source_config, "publish.via.partition.root", "true");
         key_columns::check(
             sink[KEY_COLUMNS].as_str().unwrap_or_default(),
             source.as_mut(),
@@ -157,7 +158,7 @@ impl Target for KafkaTarget {
 
         let narrowing = draft.narrowing(api).await?;
         let published = received.tables.iter().filter(|(_, table)| match publishes_roots {
-            true => !table.parents.iter().any(|parent| received.tables.contains_key(parent)),
+            true => is_outermost(table, &received),
             false => !table.is_partitioned,
         });
         self.tables = Vec::from_iter(published.map(|(name, table)| PlannedTable {

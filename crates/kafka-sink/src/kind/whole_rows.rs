@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use highwater_connector::qualified_name;
-use highwater_control::kind::internal::{ReceivedTables, copied_tables};
+use highwater_control::kind::internal::{ReceivedTable, ReceivedTables, copied_tables};
 use highwater_control::kind::{Draft, rejected};
 use highwater_control::server::Server;
 use highwater_database::internal::{Service, TakesEffect};
@@ -14,10 +14,18 @@ use highwater_verify::{Database, Engine};
 use super::CommandResult;
 
 /// The columns whose values PostgreSQL can move to a TOAST table, and then omits unless they change.
+/// A partitioned table has no TOAST table, so those of its partitions count.
 const OMITTABLE_COLUMNS: &str = "
     SELECT nspname::text, relname::text, attname::text, format('%I.%I', nspname, relname)
     FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace JOIN pg_attribute ON attrelid = c.oid
-    WHERE relkind = 'r' AND reltoastrelid <> 0 AND relreplident <> 'f' AND attlen = -1 AND NOT attisdropped";
+    WHERE relreplident <> 'f' AND attlen = -1 AND NOT attisdropped
+        AND (relkind = 'r' AND reltoastrelid <> 0 OR relkind = 'p' AND c.oid IN (
+            SELECT pg_partition_ancestors(oid)::oid FROM pg_class WHERE relispartition AND reltoastrelid <> 0))";
+
+/// Returns true if the sink receives no partitioned table above this one.
+pub(super) fn is_outermost(table: &ReceivedTable, received: &ReceivedTables) -> bool {
+    !table.parents.iter().any(|parent| received.tables.contains_key(parent))
+}
 
 /// The newly copied tables whose updates can omit values.
 #[derive(Default)]
@@ -34,6 +42,7 @@ impl Omissions {
         draft: &Draft,
         source: &mut Database,
         received: &ReceivedTables,
+        publishes_roots: bool,
     ) -> CommandResult<Self> {
         // Tables that are already copied only get the sink's warning, so that they do not block other edits.
         let copied = copied_tables(api, draft).await?;
@@ -45,7 +54,13 @@ impl Omissions {
                 rows.into_iter().flat_map(<[String; 4]>::try_from)
             {
                 let name = qualified_name(&schema, &table);
-                let mut sent = received.tables.get(&name).into_iter().flat_map(|it| &it.columns);
+                let Some(table) = received.tables.get(&name) else { continue };
+                // A partitioned table's own identity matters only if changes arrive under its name.
+                if table.is_partitioned && !(publishes_roots && is_outermost(table, received)) {
+                    continue;
+                }
+
+                let mut sent = table.columns.iter();
                 if !copied.contains(&name) && sent.any(|it| it.name == column && !it.is_key) {
                     found.statements.insert(format!("ALTER TABLE {quoted} REPLICA IDENTITY FULL"));
                     found.tables.insert(name);
