@@ -80,7 +80,10 @@ class Views(SinkTest):
         self.source("INSERT INTO k VALUES (1.5), (2.5)")
         self.copy_with_view()
         self.target("CREATE VIEW prices AS TABLE k")
+        first_copy = self.target("SELECT xmin FROM k LIMIT 1")
         self.source("ALTER TABLE k ALTER price TYPE numeric(8, 4)")
+        # The source reads a rewritten table again. That empties the copy, and would hide a change that found no row.
+        self.shows(f"SELECT price FROM k WHERE xmin <> '{first_copy}'", "1.50", "2.50")
         self.has_no_warning()
 
         self.source("DELETE FROM k WHERE price = 1.5; UPDATE k SET price = 3")
