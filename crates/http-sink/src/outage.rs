@@ -1,7 +1,8 @@
 //! Freezes a task's reported progress during an outage of the receiver. No I/O.
 //!
 //! Records that the rules leave out need no request, so the offsets can advance while the receiver
-//! accepts nothing. The status would then claim progress that the receiver has not confirmed (rule U7).
+//! accepts nothing. The status would then claim progress that the receiver has not confirmed,
+//! which rule U7 in `internals/invariants.md` forbids.
 
 use highwater_connector::{SinkOffsets, SinkProgress};
 

@@ -26,7 +26,9 @@ impl TablePositions {
         offset >= own.copied().unwrap_or(self.head)
     }
 
-    /// Notes that a table lacks its records from `offset` on.
+    /// Notes that a table lacks its records from `offset` on. That must be its first undelivered
+    /// record, because it replaces an earlier offset. The other tables get their offset from
+    /// [`Self::advance`], which must be called before the positions are stored.
     pub(crate) fn hold(&mut self, table: &str, offset: i64) {
         self.behind.insert(table.to_owned(), offset);
     }
