@@ -89,6 +89,8 @@ impl StoreKind for MeilisearchKind {
         Ok(store.tenant(&index).await?.existing_data(name))
     }
 
+    /// Also names an index that `existing_data` omits because this connector's name has a right to
+    /// it. Another program may have written its documents since.
     async fn inherited_data(store: &mut MeilisearchStore, table: &Table) -> Result<Option<String>> {
         let name = &table.address.container;
         let is_inherited = store.has_documents(name).await?;

@@ -148,6 +148,7 @@ impl Publisher {
         layout: &Arc<TopicLayout>,
         error: ConnectorError,
     ) {
+        // `is_due` looks a hold up by the name in the record, so that name comes first.
         let event = decode_again(record, &hw);
         let table = event.as_ref().and_then(ChangeEvent::qualified_table);
         let table = table.unwrap_or(&layout.content.table).to_owned();
@@ -248,6 +249,7 @@ impl Publisher {
         // A record that is not encoded can only have been held by its topic's refusal.
         let is_encoded = match TableEvent::of(&event) {
             TableEvent::Row => true,
+            // A copy of a table with a key removes the keys instead of sending the truncate.
             TableEvent::Truncate => self.topics.settings.is_log() || layout.content.key.is_empty(),
             _ => false,
         };

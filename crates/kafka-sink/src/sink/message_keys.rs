@@ -44,8 +44,11 @@ impl KeyFinder {
             CODES.interrupted(format!("the description of {} cannot be read", narrowed.table))
         })?;
 
-        // A rule that does not fit has already stopped the table.
-        let shape = settings.selection.shape().bind(&self.lineage, &source, &[]).ok().flatten();
+        // `shape` maps the source's columns to the sink's. It is `None` if no rule concerns the
+        // table. A rule that does not fit has already stopped the table.
+        let hidden_columns = &[];
+        let shape = settings.selection.shape().bind(&self.lineage, &source, hidden_columns);
+        let shape = shape.ok().flatten();
         let shown = SimpleTable::new(&narrowed.table, narrowed);
         Ok(settings.message_keys.order_columns(&self.lineage, &source, shape.as_ref(), &shown))
     }

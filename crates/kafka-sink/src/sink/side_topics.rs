@@ -102,6 +102,7 @@ impl Publisher {
         Ok(())
     }
 
+    /// Writes the `END` of the open source transaction, unless that has had no events.
     pub(super) async fn end_transaction(&mut self) -> Result<()> {
         let end = self.side.open.take().and_then(|open| open.end());
         match self.side.names.transaction.clone().zip(end) {
@@ -132,7 +133,9 @@ impl Publisher {
     /// Sends a key and a value in the open Kafka transaction. Creates the topic if necessary.
     async fn stage_side_record(&mut self, topic: &str, record: [SchemaAndValue; 2]) -> Result<()> {
         if !self.side.partitions.contains_key(topic) {
-            let wanted = self.topics.settings.table_topic(topic, false);
+            // Like the topic of a table without a key, this one must not be compacted.
+            let has_key = false;
+            let wanted = self.topics.settings.table_topic(topic, has_key);
             let remote = self.topics.cluster.ensure(&wanted).await?;
             self.side.partitions.insert(topic.to_owned(), remote.partitions);
         }

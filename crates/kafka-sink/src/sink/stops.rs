@@ -7,6 +7,9 @@
 //!
 //! If no catch-up is possible, the table is *held* instead (see `holds`): its changes wait in the
 //! trail.
+//!
+//! A copy with a route is never compacted. So for a stopped table, `layout.topic` and `remote.name`
+//! are the same name.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -94,6 +94,7 @@ impl MySqlSource {
                 schedule.read_alone(name);
                 break;
             };
+            // Query results need no storage types, which only the log's row events have.
             let layout = tracker.catalog.layout(definition, Vec::new()).await?;
             tables.push(SmallTable { name: name.clone(), layout, job, rows: Vec::new() });
         }
@@ -115,6 +116,8 @@ impl MySqlSource {
             queries.push(with_brief_wait(session.flavor, &limited));
         }
 
+        // The outcome is the number of queries before the first that the server has rejected. It is
+        // an error if the connection fails or `add` breaks.
         let outcome = session.each_of_all(&queries, &mut |index, row| rows.add(index, row)).await;
         // Closing the connection stops the queries whose rows are not wanted.
         if outcome.is_err() {
