@@ -27,6 +27,7 @@ pub(super) trait Queries {
     ///
     /// The database maps a time to its last sample of the SCN. If it took no sample within the
     /// slack, `mapped` may precede the statement, and only the next sample is known to follow it.
+    /// Falls back to `mapped` if no later sample is found.
     fn scn_after_ddl(&mut self, time_us: i64, mapped: Scn) -> Result<Scn, Stopped> {
         if self.query(|session| session.scn_at(time_us))? != Some(mapped) {
             return Ok(mapped);

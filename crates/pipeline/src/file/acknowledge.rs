@@ -1,4 +1,7 @@
 //! The member `acknowledge` of a pipeline file, which lists the warnings that are intended.
+//!
+//! An entry's `part` is the connector that has the warning: a destination's sink, or else the
+//! source, which has the pipeline's name.
 
 use highwater_api::build;
 use highwater_api::warnings::{ACCEPTABLE_CODES, Acknowledgement, is_acceptable};
@@ -82,7 +85,8 @@ fn connector_of(spec: &PipelineSpec, key: &str, line: usize) -> Result<String, M
     }
 }
 
-/// Returns the member's lines, without repairs and the entries of destinations that `spec` lacks.
+/// Returns the member's lines. Omits the entries of destinations that `spec` lacks, and those that
+/// declare a destination repaired, because a file cannot have their codes.
 pub(super) fn to_lines(spec: &PipelineSpec) -> Vec<String> {
     let mut lines = Vec::new();
     let accepted = spec.acknowledged.iter().filter(|it| is_acceptable(&it.code));

@@ -37,6 +37,7 @@ impl RenameWarnings {
         before: &LayoutVersion,
         to: &TableName,
     ) {
+        // `identity.table` is the id by which consumers recognize a table under a new name.
         if let Some(after) = layouts.current(to)
             && self.settings.tables.captures(to)
             && after.identity.table == before.identity.table
@@ -47,8 +48,9 @@ impl RenameWarnings {
         let table = &before.table;
         let mut consequences = Vec::new();
         if self.rereads && !self.settings.output.debezium.skips_deletes() {
-            let is_listed = self.settings.tables.loses_listed(table, to);
-            let state = if is_listed { "outdated" } else { "empty" };
+            // If a listed table leaves its pipeline, its complete copies keep their rows.
+            let keeps_rows = self.settings.tables.loses_listed(table, to);
+            let state = if keeps_rows { "outdated" } else { "empty" };
             consequences.push(format!(
                 "copies cannot follow that rename: they keep an {state} table, which becomes \
                  {}__old_HASH if another table is renamed to {table}; in each copy, recreate its \

@@ -173,11 +173,11 @@ impl SnapshotSchedule {
             order.clear();
         }
 
-        let names = (table.to_string(), order.iter().map(|column| column.name.clone()).collect());
+        let order_names = order.iter().map(|column| column.name.clone()).collect();
         let version = version.number;
         let shared = Arc::new(table.clone());
         let context = ChunkLayout { table: shared, version, columns: columns.clone() };
-        let mut chunk = self.reader.plan(ahead, names, until, context);
+        let mut chunk = self.reader.plan(ahead, (table.to_string(), order_names), until, context);
         // Debezium's row filters apply only to the first snapshot, which has no list of tables.
         if !ahead.is_scoped() {
             chunk.condition = schema.with_override(table, chunk.condition.take());
@@ -241,7 +241,8 @@ impl SnapshotSchedule {
             return ReadReason::Change;
         }
 
-        // A pending table was added by the engine, unless `note_request` has stored a reason.
+        // This is a repair or a pending table, and neither has a request id in the progress. The
+        // engine began the read itself, unless `note_request` has stored a reason.
         let table = chunk.table.to_string();
         let requested = requested_reads(progress);
         let reason =
@@ -294,7 +295,7 @@ impl SnapshotSchedule {
     }
 
     /// Transfers a renamed table's unfinished snapshot to its new name, because snapshots identify
-    /// tables by name.
+    /// tables by name. Queued requests keep the old name.
     pub(in crate::engine) fn follow_rename(
         &mut self,
         offset: &mut Progress,

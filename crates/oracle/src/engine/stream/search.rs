@@ -1,4 +1,6 @@
 //! Searches the redo after the cursor for DDL, without applying any of it.
+//!
+//! The miner keeps the findings, and answers from them in `layout_after` and `has_later_rename`.
 
 use super::ChangeStream;
 use crate::engine::Stopped;
@@ -9,7 +11,8 @@ use crate::schema::LayoutVersion;
 use crate::{ErrorClass, RedoRow, Scn};
 
 impl<O: RecordOutput> ChangeStream<O> {
-    /// Searches the redo after `row` for DDL. Returns false instead of waiting for redo that cannot
+    /// Looks up the table of `version` in the dictionary, and searches the redo from `row` to that
+    /// lookup for DDL. Returns true if the search is complete. Does not wait for redo that cannot
     /// be read now; the next mining step reports any failure.
     pub(in crate::engine) fn search_later_ddl(
         &mut self,

@@ -29,6 +29,7 @@ impl PositionLookup {
         version: &LayoutVersion,
     ) -> Result<Option<Self>, SessionError> {
         let objects = session.table_objects()?;
+        // The name may have passed to another table. Callers detect that with `references`.
         let named = objects.iter().map(|it| &it.table).find(|name| **name == version.table);
         let Some(name) = named.or_else(|| version.present_name(&objects)) else { return Ok(None) };
         let references = TableReferences {

@@ -60,11 +60,11 @@ impl Schema {
         names.extend(layout.into_iter().flat_map(|it| it.columns).map(|column| column.name));
         let layouts = &self.layouts;
         // A rule that hides the empty name is taken for an include list. It would hide every word
-        // of the statement, so the words are not candidates. If it hides all columns, it omits this
-        // table.
+        // of the statement, so the words are not candidates.
         if !layouts.is_excluded(table, "") {
             names.extend(words(sql).filter_map(Word::into_name).flatten());
         } else if names.iter().all(|name| layouts.is_excluded(table, name)) {
+            // The include list names no column of this table, so it singles out none as hidden.
             names.clear();
         }
         names.retain(|name| {
