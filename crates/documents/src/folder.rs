@@ -12,6 +12,9 @@ use sha2::{Digest as _, Sha256};
 /// The part of a connector's name that a file name repeats, for an operator who looks at the folder.
 const READABLE_CHARACTERS: usize = 64;
 
+/// The number of hexadecimal digits that end a [`stem`].
+const DIGEST_DIGITS: usize = 16;
+
 #[derive(Clone)]
 enum Location {
     Fixed(PathBuf),
@@ -104,24 +107,55 @@ impl Files {
     }
 }
 
-/// Lists a folder. One that is missing or unreadable counts as empty.
+/// Lists Highwater's files in a folder. One that is missing or unreadable counts as empty.
 fn list(folder: &Path) -> Vec<ListedFile> {
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
     entries
+        .filter(|entry| entry.file_name().to_str().is_some_and(is_own_file))
         .filter_map(|entry| {
             Some(ListedFile { path: entry.path(), bytes: entry.metadata().ok()?.len() })
         })
         .collect()
 }
 
+/// Returns true for the name of a connector's file, or of the copy that a scrub writes. The data
+/// folder may have had a folder `documents` already, with files that must not be deleted.
+fn is_own_file(name: &str) -> bool {
+    let Some((_, ending)) = name.rsplit_once('-') else { return false };
+    let Some((digits, "redb" | "copy")) = ending.split_once('.') else { return false };
+    digits.len() == DIGEST_DIGITS && digits.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
 /// Returns a file name for any text. Distinct texts have distinct names, even if case is ignored.
 pub(crate) fn stem(name: &str) -> String {
     let letters = name.chars().filter(|it| it.is_ascii_alphanumeric() || matches!(it, '-' | '_'));
     let readable: String = letters.take(READABLE_CHARACTERS).collect();
-    format!("{readable}-{:.16}", digest(name))
+    format!("{readable}-{:.DIGEST_DIGITS$}", digest(name))
 }
 
 /// Returns the SHA-256 of a text, in hexadecimal.
 pub(crate) fn digest(text: &str) -> String {
     base16ct::lower::encode_string(&Sha256::digest(text.as_bytes()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_files_of_other_programs_are_never_deleted() {
+        let temporary = tempfile::tempdir().unwrap();
+        let folder = Folder::at(temporary.path().to_owned());
+        let file = folder.file_of("shop-search.v2").await.unwrap();
+        let own = [file.with_extension("copy"), file];
+        let others = ["report.pdf", "notes-2.copy", "app.redb", "scan-0123456789abcdef.pdf"]
+            .map(|name| temporary.path().join(name));
+        for path in own.iter().chain(&others) {
+            fs::write(path, "x").unwrap();
+        }
+
+        folder.files().await.unwrap().keep_only(&[]).await;
+        assert!(!own.iter().any(|path| path.exists()));
+        assert!(others.iter().all(|path| path.exists()));
+    }
 }
