@@ -35,17 +35,21 @@ pub trait PromotionTarget {
     /// Stores a marker where the sink reads it.
     async fn store(&self, marker: &Marker) -> Result<(), CommandError>;
 
-    /// Logs in to a source that can be queried, and returns that login.
+    /// Logs in to a source that can be queried, and returns that login. Any other gives `None`.
     async fn reach_source(&mut self) -> Result<Option<Endpoint>, CommandError>;
 
-    /// Lists all tables of a source that can be queried.
+    /// Lists all tables of a source that can be queried. The list is empty for any other.
     async fn source_tables(&mut self) -> Result<Vec<Listed>, CommandError>;
 
     /// Returns the check of the copy that runs after the sink has caught up with the source.
     fn copies<'a>(&'a mut self, pipeline: &'a Pipeline) -> Box<dyn TargetCheck + 'a>;
 
-    /// Makes the copy fit for applications while the source is written, and returns the definitions
-    /// that it has rejected. Those that would act on the sink's writes wait until it is stopped.
+    /// Makes the copy fit for applications, and returns the definitions that the copy has rejected.
+    /// The source may still receive writes. Definitions that would act on the sink's writes are
+    /// created only if `is_sink_stopped`.
+    ///
+    /// `narrowing` is the part of the source that the sink receives. `options` selects the tables,
+    /// and may be completed with the sink's table names and conversion rules.
     async fn prepare(
         &mut self,
         pipeline: &Pipeline,

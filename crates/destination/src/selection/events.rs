@@ -87,7 +87,8 @@ impl EventSelection {
     /// yet.
     ///
     /// A gap for every row would slow the other tables down, so each table gets one for its changes
-    /// and one for its snapshot rows.
+    /// and one for its snapshot rows. Snapshot marks and the source's own gaps always get the
+    /// reason, and the caller then passes a mark on unchanged.
     pub(super) fn unreported_wait(
         &mut self,
         selector: &Selector,
@@ -110,7 +111,8 @@ impl EventSelection {
         is_unreported.then(|| reason.clone())
     }
 
-    /// Returns the gap record that reports the loss of `record`.
+    /// Returns the gap record that reports the loss of `record`. Returns `None` if the record
+    /// cannot be parsed, or if its table version has no description.
     pub(super) fn gap(
         &self,
         selector: &Selector,
