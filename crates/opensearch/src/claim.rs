@@ -1,6 +1,7 @@
 //! The state document, and the aliases that fence an earlier task.
 //!
-//! Each sink has one state document with its checkpoint, in an index that all sinks share.
+//! Each sink has one state document with its checkpoint, in an index that all sinks share. That
+//! index also has the ids that running snapshots have not confirmed yet, grouped by a field `set`.
 //!
 //! A task writes only through aliases that have its own token, and with `require_alias`. A claim
 //! stores a new token, and then removes the sink's other write aliases. From then on the server
@@ -111,8 +112,8 @@ impl OpenSearchStore {
         let document = StateDocument { connector: self.connector.clone(), token, state };
         let version = self.put_state(&state_alias, &condition, &document).await?;
 
-        // This follows the new token, so an earlier task that adds an alias later fails its own
-        // check.
+        // This follows the new token, so an earlier task that adds an alias later fails the
+        // check in `add_write_alias`.
         self.remove_write_aliases_except(&state_alias).await?;
         self.claim = Some(Claim { token: document.token, state_alias, version });
         Ok(())

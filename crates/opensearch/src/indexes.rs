@@ -58,7 +58,8 @@ impl OpenSearchStore {
         Ok(if is_empty { Tenant::Nobody } else { Tenant::Unknown })
     }
 
-    /// Makes an index this sink's, with the user's consent.
+    /// Makes an index this sink's, with the user's consent. Skips an alias of several indexes,
+    /// which `open_index` refuses.
     pub(crate) async fn adopt(&self, name: &str) -> Result<()> {
         let Ok([mut index]) = <[Index; 1]>::try_from(self.indexes(name).await?) else {
             return Ok(());
@@ -186,6 +187,7 @@ impl OpenSearchStore {
     }
 
     /// Deletes an index that the sink has created. Returns false if it has to be emptied instead.
+    /// A name that is not that of one index of this sink is left alone, and gives true.
     pub(crate) async fn remove_index(&mut self, name: &str) -> Result<bool> {
         self.remove_unused_replacements(name).await?;
         let indexes = self.indexes(name).await?;
@@ -263,7 +265,7 @@ impl OpenSearchStore {
     async fn remove_unused_replacements(&self, name: &str) -> Result<()> {
         for index in self.find(&format!("{OWN_PREFIX}{}-*", path_segment(name))).await? {
             let owner = index.mappings.owner();
-            // The pattern can also match an alias of the first index.
+            // The pattern also matches aliases, so it can find the index that is called `name`.
             if owner.is_some_and(|it| it.connector == self.connector && it.index == name)
                 && index.name != name
                 && index.read_aliases().count() == 0

@@ -25,6 +25,7 @@ pub(super) enum Doubt {
     /// The column is NOT NULL and has a default. All rows that store NULL show the same value.
     Required,
     /// The column is NOT NULL without a default, so it was probably nullable when the row changed.
+    /// A version is read from the dictionary, which can be ahead of the redo.
     RequiredLater,
     /// The column is nullable, and each row may show either NULL or the default.
     EachRow,
@@ -121,7 +122,8 @@ impl DoubtfulColumns {
                 true => defaults.defaulted.contains(name),
                 false => !defaults.defaulted.is_empty(),
             };
-            // The dictionary's views do not say which columns a guard covers.
+            // The dictionary's views do not say which columns a guard covers. A column that was
+            // NOT NULL may hide a default in some rows, even if another row shows a real NULL.
             let may_differ_by_row = defaults.has_guard || was_required(name);
             if let Some(doubt) = doubt(column, has_default, may_differ_by_row) {
                 let layout = column.clone();

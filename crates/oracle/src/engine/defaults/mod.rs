@@ -62,7 +62,7 @@ impl DictionaryDefaults {
     /// omitted. Returns a cause if consumers then need a snapshot of the table.
     ///
     /// Runs for each change while its transaction is delivered, in order. `is_reinserted` is true
-    /// for an insert that was made from an update.
+    /// for an insert that was made from an update to break a cycle of keys.
     pub(super) fn supply(
         &mut self,
         database: &mut impl Queries,
@@ -83,7 +83,8 @@ impl DictionaryDefaults {
         let known = self.tables.get(&key);
         let may_be_old =
             is_reinserted || deleted.is_some() || transaction.unpaired.contains(&change.table);
-        // A new row's NULLs are real, also when later changes of the transaction show them.
+        // A new row's NULLs are real, also when later changes of the transaction show them. The
+        // row is noted here, because most inserts return before `resolve_new_row`.
         if change.verb == Verb::Insert
             && !may_be_old
             && known.is_none_or(DoubtfulColumns::has_nullable)

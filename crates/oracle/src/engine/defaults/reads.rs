@@ -55,7 +55,7 @@ impl ChangeNulls<'_> {
         let (key, as_of) = match time {
             ReadTime::BeforeCommit => (self.old_key.as_deref(), commit.previous()),
             ReadTime::Commit if self.is_identified() => (self.new_key.as_deref(), commit),
-            // The key may belong to another row by then, so no query runs.
+            // The change has no ROWID, and its key may be another row's by then, so no query runs.
             ReadTime::Commit => (None, commit),
         };
         let Some(rows) = at_row_id(change).or_else(|| key.map(TableRows::Keyed)) else {

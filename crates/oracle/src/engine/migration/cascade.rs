@@ -37,7 +37,8 @@ impl<O: RecordOutput> Engine<O> {
         }
 
         if !cascades {
-            // A child with partitions of its own has lost none.
+            // Only a child that is partitioned by reference loses a partition. The miner then has
+            // an object that the dictionary lacks, unless it was dropped before the task started.
             let listed = self.stream.query(|session| session.table_objects())?;
             let shrunk = self.stream.miner.objects().with_lost_objects(&listed);
             candidates.retain(|table| shrunk.contains(table));

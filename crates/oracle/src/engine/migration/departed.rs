@@ -36,14 +36,15 @@ impl Departures {
             // A table whose number no longer exists was dropped.
             let Some(present) = name_of(&objects, &table, number) else { continue };
             let Some(layout) = stream.query(|session| session.layout(present))? else { continue };
-            let LastDdl::At(due) = stream.last_ddl(&layout)? else { continue };
+            // A DDL that is too old to have an SCN is taken to be mined.
+            let LastDdl::At(last_ddl) = stream.last_ddl(&layout)? else { continue };
             // The rename is no later than the last DDL, so mining has already passed it.
-            if due <= stream.miner.cursor().scn {
+            if last_ddl <= stream.miner.cursor().scn {
                 continue;
             }
             for object in objects.iter().filter(|it| it.table == *present) {
                 stream.miner.objects_mut().keep(object.id, table.clone());
-                self.add(object.id, table.clone(), due);
+                self.add(object.id, table.clone(), last_ddl);
             }
         }
         Ok(())

@@ -32,14 +32,16 @@ impl<O: RecordOutput> Engine<O> {
             // `renaming` handles that.
             None => !self.migrations.rereads && before.table == *table,
         };
-        // The search proves nothing if `before` may be outdated, as when DDL was skipped.
+        // The search proves nothing if `before` may be outdated, as when DDL was skipped. A table
+        // in `waiting` cannot be captured now, and its DDL is passed over too.
         if !needs_search || self.waiting.contains(table) || self.schema.layouts.may_lack_ddl(before)
         {
             return Ok(present);
         }
 
         let version = LayoutVersion { table: table.clone(), ..before.clone() };
-        if !self.stream.search_later_ddl(&version, row)? {
+        let was_searched = self.stream.search_later_ddl(&version, row)?;
+        if !was_searched {
             return Ok(present);
         }
         // The row of a statement on an index does not name the table's object.
