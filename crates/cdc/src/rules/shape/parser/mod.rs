@@ -26,7 +26,7 @@ pub use syntax::{
 pub(super) use values::path_keys;
 
 const MAX_BYTES: usize = 16_384;
-/// The most characters that the copies of a value may have, where an operator tests it once for each element.
+/// `@>` and `&&` repeat their left side for each element. This limits the SQL of all repetitions.
 const MAX_REPEATED_BYTES: usize = 4 * MAX_BYTES;
 
 /// The form of a test that can have a NOT, such as `IS [NOT] NULL`.
@@ -253,7 +253,7 @@ impl ConditionParser<'_> {
         let is_quantified = self.consume_quantifier(operator);
         let start = *self;
         match (self.value(depth)?, &literal) {
-            // Two constants can only be integers that are tested for equality, as in `1 = 1`.
+            // Two constants must be integers with `=` or `<>` between them, as in `1 = 1`.
             (RowValue::Literal(SqlLiteral::Number(right)), SqlLiteral::Number(left))
                 if !is_quantified && !operator.is_bound() =>
             {
@@ -289,6 +289,7 @@ impl ConditionParser<'_> {
     }
 
     /// Reads the array after `@>` or `&&`, and returns a test for each of its elements.
+    /// `value_bytes` is the length of `value` as it was written.
     fn element_tests(
         &mut self,
         value: &RowValue,

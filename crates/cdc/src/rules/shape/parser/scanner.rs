@@ -31,7 +31,8 @@ impl<'a> ConditionParser<'a> {
         Self { text, rest: text.trim_start() }
     }
 
-    /// Reads the text between two quotes, in which a doubled quote stands for one.
+    /// Reads the text between two quotes, in which a doubled quote stands for one. The unread text
+    /// must start with `quote`.
     pub(super) fn quoted(&mut self, quote: char) -> Parsed<String> {
         let mut content = String::new();
         let mut rest = &self.rest[1..];
@@ -44,6 +45,7 @@ impl<'a> ConditionParser<'a> {
             content.push(quote);
             rest = more;
         }
+        // The message continues with the position of the opening quote.
         Err(self.expected("a closing quote for the one"))
     }
 
@@ -57,6 +59,7 @@ impl<'a> ConditionParser<'a> {
     /// Reads decimal digits with an optional minus sign and fraction.
     pub(super) fn number(&mut self) -> Option<&'a str> {
         let sign = usize::from(self.rest.starts_with('-'));
+        // Letters are included, so that `1e3` or `1_000` is rejected instead of being read as 1.
         let is_outside = |letter: char| !letter.is_alphanumeric() && !"._".contains(letter);
         let digits = self.rest[sign..].split(is_outside).next().unwrap_or_default();
         let number = &self.rest[..sign + digits.len()];

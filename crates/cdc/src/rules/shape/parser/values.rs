@@ -194,6 +194,7 @@ impl ConditionParser<'_> {
                 start.unsupported("the cast applies to the key; put the member in parentheses")
             );
         }
+        // The path of `#>` is printed with `::text[]`.
         self.consume_symbol("[]");
         Ok(())
     }
@@ -267,6 +268,7 @@ impl ConditionParser<'_> {
         let start = *self;
         match self.value(depth) {
             Ok(RowValue::Literal(literal)) => Ok(literal),
+            // No column can be here, so a word such as `sysdate` means the clock.
             _ if is_listed(start.peek_word(), CLOCKS) => Err(start.unsupported(CLOCK_REASON)),
             Ok(_) => Err(start.expected("a number, a string in single quotes, TRUE or FALSE")),
             Err(error) => Err(error),

@@ -1,9 +1,9 @@
 //! Rejects the comparisons of text whose result a collation decides. An error's text tells the user
 //! what to write instead.
 //!
-//! A *plain comparison* has a column, constants without a cast, and no `IS` around it. It is
-//! exempt, because stored conditions must keep their results. It compares code points, and the plan
-//! warns of that.
+//! A *plain comparison* has a column, an operator or `IN`, constants without a cast, and no `IS`
+//! around it. `BETWEEN` is never plain. A plain comparison is exempt, because stored conditions
+//! must keep their results. It compares code points, and the plan warns of that.
 
 use super::scope::ConditionScope;
 use super::value_type::{ValueType, require};
@@ -59,6 +59,7 @@ fn check_test(
         ValueCheck::Compare(operator, _) => operator.is_bound(),
         ValueCheck::In(_) => false,
         ValueCheck::Between(..) => true,
+        // `ValueType` checks the collation for `LIKE` and for the elements of an array.
         _ => return Ok(()),
     };
     let is_column = matches!(value, RowValue::Column(_));

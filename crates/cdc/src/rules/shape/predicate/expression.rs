@@ -112,6 +112,7 @@ impl CaseMapping {
     }
 }
 
+/// Keeps a letter whose upper case has several letters, such as `ß`.
 fn simple_uppercase(letter: char) -> char {
     let mut upper = letter.to_uppercase();
     if upper.len() == 1 { upper.next().unwrap_or(letter) } else { letter }
@@ -140,6 +141,7 @@ fn parse(text: &str, to: &CastType) -> Option<String> {
     match to {
         CastType::Boolean => parse_boolean(text).map(|flag| flag.to_string()),
         CastType::Integer => text.parse::<i64>().ok().map(|number| number.to_string()),
+        // A decimal or a double. `scope` compiles no other cast into `Parse`.
         _ => {
             let is_finite = text.parse::<f64>().is_ok_and(f64::is_finite);
             is_finite.then(|| text.trim_start_matches('+').to_owned())

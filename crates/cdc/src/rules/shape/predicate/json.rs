@@ -1,4 +1,6 @@
 //! Finds the members of JSON values. A member keeps the text that the database has for it.
+//!
+//! `Image` splits any JSON object into its keys and the JSON texts of their values, in order.
 
 use serde_json::value::RawValue;
 
@@ -29,6 +31,7 @@ impl JsonAccess {
                 (Some(json), JsonResult::Json) => Ok(Some(json.to_owned())),
                 (None, _) | (Some("null"), JsonResult::Scalar) => Ok(None),
                 (Some(json), JsonResult::Scalar) if json.starts_with(['{', '[']) => Ok(None),
+                // Unlike PostgreSQL's `->>`, `JSON_UNQUOTE` returns a JSON null as the text `null`.
                 (Some(json), _) => unquoted(json).map(Some),
             },
         }

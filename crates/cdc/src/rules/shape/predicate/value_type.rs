@@ -7,6 +7,9 @@
 //! ServiceNow, whose usual collations ignore case. An operator is a *bound* if it tests order, as
 //! `<` does.
 //!
+//! `described.database` is the source's database, if the description names it. `described.dialect`
+//! is always known, because it is otherwise inferred from the column's type.
+//!
 //! The `check_` functions run when a condition is compiled, and not for each row. Those that need
 //! the catalog's `facts` pass if the catalog was not read.
 
@@ -193,6 +196,7 @@ impl ValueType {
 
     /// Rejects the tests of a JSON member that MySQL and MariaDB answer differently.
     fn check_mysql_member(&self, operator: CompareOperator, text: &str) -> Result<(), String> {
+        // MySQL normalizes the text of an object or an array, and MariaDB keeps it as written.
         require(
             !operator.is_bound() && !text.starts_with(['{', '[']),
             "test a JSON member only for equality with a string or a number in quotes",
