@@ -12,6 +12,7 @@ use serde_json::value::RawValue;
 
 use super::message::TrailMessage;
 use super::{EventField, EventSource, Outbox};
+use crate::apply::decode_binary;
 use crate::decode::{ChangeEvent, Image};
 use crate::schema::LogicalType;
 use crate::schema::described_types::unresolved_logical_type;
@@ -40,9 +41,11 @@ impl Payload {
         }
     }
 
-    /// Reads the JSON of a binary column. A mask can have replaced its Base64.
+    /// Reads the JSON of a binary column, which has `\x00ff` or Base64, unless a mask replaced it.
     fn of_binary_value(json: &str) -> Self {
-        let bytes = text_of(json).and_then(|text| BASE64_STANDARD.decode(text).ok());
+        let bytes = text_of(json).and_then(|text| {
+            decode_binary(None, &text).or_else(|| BASE64_STANDARD.decode(&text).ok())
+        });
         bytes.map_or_else(|| Self::of_value(json), Self::Binary)
     }
 

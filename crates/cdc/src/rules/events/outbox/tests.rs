@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use super::message::TrailMessage;
 use super::*;
+use crate::rules::events::simple::tests::description;
 
 fn parse(setting: &Value) -> Result<Outbox, OutboxMistake> {
     Outbox::new(&members_of(&setting.to_string()).unwrap())
@@ -43,6 +44,24 @@ fn a_payload_keeps_its_text() {
         let payload = event(&json!({"aggregateid": 7, "payload": stored})).unwrap().payload;
         assert_eq!(payload.to_json(), json);
         assert_eq!(payload.into_bytes(), bytes.map(Bytes::from));
+    }
+}
+
+#[test]
+fn a_binary_payload_is_decoded() {
+    let table = description(&[("aggregateid", "integer"), ("payload", "bytea")]);
+    let headers = headers();
+    for (stored, expected) in [
+        (json!(r"\x00ff"), Payload::Binary(vec![0, 255])),
+        (json!(r"\x"), Payload::Binary(Vec::new())),
+        (json!("AP8="), Payload::Binary(vec![0, 255])),
+        (json!("***"), Payload::Text("***".to_owned())),
+        (json!(null), Payload::Null),
+    ] {
+        let value = envelope("outbox", "c", &json!({"aggregateid": 7, "payload": stored}));
+        let change = ChangeEvent::decode(0, None, Some(value.as_bytes()), &headers).unwrap();
+        let event = table_outbox().event_of_row(&change, Some(&table)).unwrap();
+        assert_eq!(event.payload, expected, "{stored}");
     }
 }
 
