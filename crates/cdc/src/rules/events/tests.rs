@@ -1,10 +1,13 @@
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use highwater_connector::{LogRecord, TopicPartition};
 use serde_json::{Value, json};
 
+use super::simple::tests::description;
 use super::{FirstRows, When, is_event};
 use crate::decode::ChangeEvent;
+use crate::rules::lineage::{Aliases, DescribedTable};
 
 /// Returns a record of the table `s.orders`.
 fn record(offset: i64, mut envelope: Value) -> LogRecord {
@@ -69,6 +72,21 @@ fn a_mistaken_trigger_names_its_cause() {
         assert!(error.contains(cause), "{text}: {error}");
     }
     assert!(When::parse(r#"{"t": "insert", "s.T": "delete"}"#).unwrap_err().contains("same table"));
+}
+
+#[test]
+fn a_partition_that_is_described_without_columns_lacks_none() {
+    let when = when("orders", "update of status").unwrap();
+    for (columns, findings) in [(&[("id", "integer")][..], 1), (&[], 0)] {
+        let description = Arc::new(description(columns));
+        let aliases = Aliases {
+            parents: vec!["s.orders".to_owned()],
+            description: Some(Arc::clone(&description)),
+            ..Aliases::default()
+        };
+        let partition = DescribedTable { description, aliases };
+        assert_eq!(when.findings(&[partition], &|_| false).len(), findings);
+    }
 }
 
 #[test]

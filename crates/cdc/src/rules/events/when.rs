@@ -341,6 +341,11 @@ impl Trigger {
     /// Reports the first column of `update of` that the table lacks, or that the source excludes.
     fn unknown_column(&self, table: &str, aliases: &Aliases) -> Option<WhenFinding> {
         let description = aliases.description.as_deref()?;
+        // A partition that is published under its root's name is described without columns.
+        if description.columns.is_empty() {
+            return None;
+        }
+
         let hidden = &description.identity.hidden;
         let column = self.columns.iter().find(|name| {
             present_name(aliases, name)
