@@ -28,8 +28,9 @@ pub const ACCEPTABLE_CODES: &[&str] = &[
     MISSED_CHANGES,
 ];
 
-/// The codes for wrong rows in a destination that Highwater cannot read. They cannot be accepted. Each
-/// occurrence ends when an administrator states that the destination was repaired.
+/// The codes for wrong rows in a destination that Highwater cannot read. They cannot be accepted.
+/// Each occurrence ends when an administrator states that the destination was repaired. That
+/// statement is stored as an [`Acknowledgement`] too.
 const REPAIRABLE_CODES: &[&str] =
     &["POSSIBLE_LEAK", "ROWS_DIFFER", "SINK_MOVED", "SNOW_VALUES_IGNORED", "WEBHOOK_COPY_DIFFERS"];
 

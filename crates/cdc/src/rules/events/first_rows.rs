@@ -70,7 +70,8 @@ impl FirstRows {
     }
 
     /// Returns true for a row of a table's first snapshot, or for the gap that replaces one. It
-    /// must see every record of the trail, in order.
+    /// must see every record of the trail, in order. The caller still sends changes and reports
+    /// other gaps, for which this returns false.
     pub fn admits(&mut self, record: &LogRecord, change: &ChangeEvent<'_>) -> bool {
         let Some(table) = change.qualified_table() else { return false };
         if is_repair(record) {

@@ -247,7 +247,7 @@ impl SimpleTable {
 /// omits both.
 fn may_have_custom_placeholder(old: Option<&str>, new: Option<&str>) -> bool {
     let (Some(old), Some(new)) = (old, new) else { return false };
-    // A schema fills a required column that the old row lacks with an empty text.
+    // In a record with a Connect schema, a NOT NULL column that the old row lacks can be empty.
     let is_old_filler = old == r#""""# || is_placeholder(old);
     // Only a string or an array can be a placeholder.
     new.starts_with(['"', '[']) && !is_placeholder(new) && !is_old_filler

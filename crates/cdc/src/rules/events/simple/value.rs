@@ -52,8 +52,9 @@ impl SimpleType {
             T::Int64 if is_exact_integer(described) => Self::Number,
             T::Json => Self::Json,
             T::Timestamp { .. } | T::ZonedTimestamp { .. } => Self::Timestamp,
-            // Oracle's DATE has a time, and its trail already has base64.
+            // Oracle's DATE has a time.
             T::Date if described.dialect == Dialect::Oracle => Self::Timestamp,
+            // The trail has `\x00ff`, except that Oracle's already has base64.
             T::Binary if described.dialect != Dialect::Oracle => Self::Binary,
             T::ZonedTime => Self::ZonedTime,
             _ => Self::Text,
