@@ -118,6 +118,20 @@ impl<S: KeyedStore> Target<S> {
         Ok(self.opened.len() < opened)
     }
 
+    /// Records a copy's changed instance if the store still accepts the container as the sink's.
+    /// An eviction or a restore changes the instance too, although documents remain.
+    pub(super) async fn reclaim(&mut self, name: &str) -> Result<()> {
+        let Some(own) = self.copies.get(name).cloned() else { return Ok(()) };
+        let instance = self.store.instance(&own.copy).await?;
+        if instance.is_some()
+            && instance != own.instance
+            && self.store.open(&own.copy).await? == Opened::Ready
+        {
+            self.note_instance(&own.copy).await?;
+        }
+        Ok(())
+    }
+
     /// Removes a copy with its documents.
     pub(super) async fn remove(&mut self, name: &str) -> Result<()> {
         self.opened.remove(name);

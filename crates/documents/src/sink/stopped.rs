@@ -141,6 +141,8 @@ impl<S: KeyedStore> Session<S> {
             tracing::warn!(
                 "the documents of the stopped table {root} are deleted: they have {data}"
             );
+            // No delivery updates a stopped copy's instance, and `remove` skips a changed one.
+            self.target.reclaim(&name).await?;
             self.target.remove(&name).await?;
             self.target.withdrawn.insert(root, data);
         }

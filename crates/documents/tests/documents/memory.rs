@@ -20,7 +20,7 @@ const ERRORS: ErrorCodes = ErrorCodes::new("INTERRUPTED", "LOST", "the rows");
 
 #[derive(Clone, Default)]
 pub(crate) struct Index {
-    instance: usize,
+    pub(crate) instance: usize,
     pub(crate) fields: Vec<Field>,
     pub(crate) documents: BTreeMap<String, String>,
 }

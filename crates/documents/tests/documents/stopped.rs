@@ -65,6 +65,19 @@ async fn a_new_rule_of_the_destination_takes_the_documents_with_it() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn hidden_values_are_deleted_after_a_change_of_the_instance() {
+    let mut pipeline = with_stopped_orders().await;
+    pipeline.store.server().contents.indexes.get_mut("s.orders").unwrap().instance += 1;
+    pipeline.idle().await;
+
+    pipeline.shop.exclude("customers", 3);
+    pipeline.idle().await;
+    pipeline.idle().await;
+    assert!(pipeline.reports("its documents are deleted"));
+    assert_nowhere(&pipeline, "Ada");
+}
+
+#[tokio::test(start_paused = true)]
 async fn documents_without_hidden_values_stay() {
     let mut pipeline = Pipeline::copied().await;
     pipeline.shop.mask_text("customers");
