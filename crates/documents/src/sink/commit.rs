@@ -217,6 +217,7 @@ impl<S: KeyedStore> Session<S> {
         let mut names = Vec::new();
         for (name, copy) in &self.target.copies {
             let is_gone = match renamed_table(rows, copy) {
+                // The former copy serves readers while the table is held under its new name.
                 Some(table) => !self.outputs.held.contains_key(&table.source),
                 // A new file also lacks the tables that it has not received yet, so absence is no
                 // proof.
@@ -243,6 +244,7 @@ impl<S: KeyedStore> Session<S> {
             self.needs_commit = true;
             return Ok(());
         }
+        // `place` has recorded the copy.
         let Some(copy) = self.target.copies.get(name).map(|own| own.copy.clone()) else {
             return Ok(());
         };

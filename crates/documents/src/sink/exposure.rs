@@ -36,6 +36,7 @@ impl ClearColumns {
         }
     }
 
+    /// [`Self::add_version`] follows before the snapshot's first row, even for a known version.
     pub(super) fn begin_snapshot(&mut self) {
         self.since_snapshot_began.clear();
     }

@@ -18,7 +18,7 @@ pub(super) enum Placed {
     Intact,
     /// It may lack any document, and may have extra ones.
     Unknown,
-    /// Its container has other fields, so it must be replaced.
+    /// Its container has other fields or another instance, so it must be replaced.
     Outdated,
     /// The target cannot hold it, for this reason.
     Refused(String),

@@ -130,7 +130,8 @@ impl<S: KeyedStore> Target<S> {
             state.tables.insert(name.clone(), table);
         }
 
-        // A copy that receives no documents must not be reported as complete.
+        // A copy that receives no documents must not be reported as complete. `Replaced` is the
+        // general defect of a copy that needs all its rows again.
         for (name, table) in &mut state.tables {
             if outputs.held.contains_key(&table.source) || !rows.tables.contains_key(name) {
                 table.state.apply(CopyEvent::Damaged(Defect::Replaced));
