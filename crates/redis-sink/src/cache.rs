@@ -19,7 +19,8 @@ const KEYS_PER_DELETE: usize = 1000;
 pub(crate) struct RedisCache {
     settings: Arc<RedisSettings>,
     connection: LazyConnection,
-    /// Stands for a `run_id` that the user may not read.
+    /// Stands for a `run_id` that the user may not read. It must not outlive `connection`, so clone
+    /// the cache only before its first use.
     assumed_server_id: Option<u64>,
 }
 

@@ -23,8 +23,8 @@ pub(super) const KAFKA_SCHEME: &str = "kafka:";
 const TRANSFORMS: &str = "transforms";
 const CLEANUP_POLICY: &str = "kafka.topic.config.cleanup.policy";
 
-/// The settings that belong in a Kafka destination, each with the values that a source may still
-/// have. A pipeline's source writes a trail, a topic whose records have one fixed form.
+/// The settings that belong in a Kafka destination. A pipeline's source writes a trail, a topic
+/// whose records have one fixed form. The listed values match that form, so a source may have them.
 const DESTINATION_ONLY: [(&str, &[&str]); 11] = [
     ("key.converter", &[""]),
     ("value.converter", &[""]),
@@ -175,6 +175,8 @@ fn translate(source: &Change, written: &Settings, can_ask: bool, change: &mut Ch
     }
 }
 
+/// Returns true if the destination keeps the latest row of each key in compacted topics. That is
+/// the default of every `kafka.mode` but `events`.
 fn is_compacted_copy(config: &Settings) -> bool {
     let policy = setting(config, CLEANUP_POLICY);
     !setting(config, "kafka.mode").eq_ignore_ascii_case("events")
@@ -186,7 +188,8 @@ pub(super) fn changes_records(step: &PlanStep) -> bool {
     !step.names.is_empty() && step.names.iter().all(|name| RECORD_KEYS.contains(&name.as_str()))
 }
 
-/// Returns the step that changes the records of a stored destination, and so needs consent.
+/// Returns the step that changes the records of a stored destination, and so needs consent. A new
+/// destination has no changed keys, and gets no step.
 pub(super) fn consent_step(
     DestinationChange { wanted, change, .. }: &DestinationChange<'_>,
 ) -> Option<PlanStep> {

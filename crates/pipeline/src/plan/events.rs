@@ -115,6 +115,7 @@ pub(crate) fn complete(spec: &PipelineSpec, Change { before, after }: &mut Chang
     }
 
     // Only somebody who applies a file can consent to another form of the receiver's events.
+    // `keeps_event_forms` plans the same file without that change, because consent is missing.
     let can_ask = !spec.is_edit && !spec.is_unattended && !spec.keeps_event_forms;
     // A webhook that has not rewritten any update so far loses nothing, and needs no consent.
     let may_switch = can_ask || !rewrites_updates(before);
@@ -146,6 +147,7 @@ pub(crate) fn steps(
         steps.push(step(Effect::Stop, part, vec![VERSION.to_owned()], sentence));
     }
 
+    // A change of a stream needs consent anyway, because it disconnects the clients.
     let when = setting(after, WHEN);
     if wanted.spec.stream.is_none() && !when.is_empty() && when != setting(before, WHEN) {
         let sentence = format!("Stop sending {key} the changes that its new when leaves out.");

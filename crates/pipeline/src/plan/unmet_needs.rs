@@ -81,6 +81,7 @@ impl Provision {
     fn of(source: &Settings, table: &OldValues) -> Self {
         match &table.sql {
             Some(sql) => Self::Statement(format!("{sql};")),
+            // An Oracle source in this mode omits unchanged large objects, whatever is logged.
             None if omits_unchanged_lobs(setting(source, LOB_MODE)) => {
                 Self::Setting(format!("{LOB_MODE}=reselect"))
             }

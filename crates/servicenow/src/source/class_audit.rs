@@ -123,6 +123,7 @@ impl ClassAudit {
 
     /// Finds out whether a move from `table` into each of the `classes` would have been audited,
     /// and updates `unaudited`. A class needs no audit if its rows stay in the table's topic.
+    /// `base` is the name of the base table.
     pub(super) async fn check_classes(
         &mut self,
         client: &Client,

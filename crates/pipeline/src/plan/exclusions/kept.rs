@@ -71,11 +71,13 @@ impl StoredList<'_> {
     fn removed(&self, change: &Change) -> Vec<RemovedExclusion> {
         let Some(before) = &change.before else { return Vec::new() };
         let stored = self.list.patterns(before);
-        let removed = missing_from(&self.list.patterns(&change.after), &stored);
+        let remaining = self.list.patterns(&change.after);
+        let removed = missing_from(&remaining, &stored);
 
         let mut all: Vec<RemovedExclusion> = Vec::new();
         for name in names_of(&removed) {
-            // A rule has a second name, with `*.` before it, if the records may name an owner first.
+            // For some sources, `to_rules` stores the entry `s.t` also as `*.s.t`, to match
+            // records that name a container first. Both names must lead to the one entry.
             let spellings = [&*name, name.strip_prefix("*.").unwrap_or(&name)];
             let found = spellings.into_iter().find_map(|it| self.exclusion(it, &removed, &stored));
             if let Some(found) = found
@@ -97,7 +99,8 @@ impl StoredList<'_> {
     ) -> Option<RemovedExclusion> {
         let entry = self.entry(name);
         let patterns = self.patterns_of(&entry);
-        if !missing_from(removed, &patterns).is_empty() || split_column(&entry).1.contains('*') {
+        let are_all_removed = missing_from(removed, &patterns).is_empty();
+        if !are_all_removed || split_column(&entry).1.contains('*') {
             return None;
         }
 
@@ -214,6 +217,7 @@ impl RemovedExclusion {
             versions.iter().filter(|it| patterns.matches(&format!("{}.{column}", it.table)));
 
         // A table exists under this name if its newest version has the name, and it was not dropped.
+        // `drops.contains` ignores the revision.
         named.any(|TableDescription { identity, .. }| {
             let Some(table) = identity.id.clone() else { return false };
             let mut later = versions.iter().filter(|it| it.identity.revision > identity.revision);
@@ -225,22 +229,22 @@ impl RemovedExclusion {
     /// Gives the entry back to its part of the file. It gets its stored place, because another order
     /// would count as a change. Entries must be restored in their stored order.
     pub(crate) fn restore(self, spelling: &Spelling, spec: &mut PipelineSpec) {
-        let (part, kind) = match &self.destination {
-            None => (&mut spec.source, None),
+        let (part, is_stream) = match &self.destination {
+            None => (&mut spec.source, false),
             Some(key) => {
                 let Some(found) = spec.destinations.iter_mut().find(|it| it.key == *key) else {
                     return;
                 };
-                (&mut found.part, found.stream.is_some().then_some(Kind::Stream))
+                (&mut found.part, found.stream.is_some())
             }
         };
 
-        let stored = StoredList { spelling, list: self.list, kind };
         let line = part.line;
         let entries = self.list.entries(&mut part.selection);
         // Only a stream compares the order of its entries. There, the entry goes before the first one
         // that did not precede it in the stored list.
-        let place = if kind == Some(Kind::Stream) {
+        let place = if is_stream {
+            let stored = StoredList { spelling, list: self.list, kind: Some(Kind::Stream) };
             entries.iter().position(|it| {
                 !missing_from(&self.earlier, &stored.patterns_of(&it.value)).is_empty()
             })
