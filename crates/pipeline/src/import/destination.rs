@@ -72,6 +72,7 @@ impl Translator<'_> {
         self.list_transforms();
 
         // A new trail begins exactly at Debezium's offset, so the destination needs all of it.
+        // Without the offset, it also gets the existing rows if `snapshot.mode` reads them.
         let reads_rows = !self.choices.takes_offset && has_snapshot_rows(&json!(self.rest));
         let begin = if reads_rows { "snapshot" } else { "earliest" };
         values.insert(BEGIN.to_owned(), begin.to_owned());
@@ -134,7 +135,7 @@ impl Translator<'_> {
                 self.list_untranslated(&key, &advice);
                 converters.insert(key.clone(), JSON_CONVERTER.to_owned());
             }
-            // A login in the registry's URL becomes the destination's setting too.
+            // This key tells where the login is. The destination always has it in `REGISTRY_LOGIN`.
             self.rest.remove(&format!("{key}.basic.auth.credentials.source"));
             converters.extend(self.take_all(&key));
         }

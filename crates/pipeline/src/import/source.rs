@@ -143,11 +143,13 @@ impl Translator<'_> {
         self.exclude_hashed_columns();
         self.remove_unusable_keys(address.product);
 
+        // The source writes a trail, and only the destination writes Debezium's records.
         let mut defaults = vec![(TRAIL, address.prefix.as_str()), ("debezium.defaults", "false")];
         if self.choices.takes_offset {
             defaults.push((TAKEOVER, "true"));
         }
         if address.product == Product::Postgres {
+            // The names are Debezium's defaults. The connector's own values replace these below.
             defaults.extend([
                 (SLOT, DEFAULT_SLOT),
                 ("publication.name", "dbz_publication"),
@@ -185,6 +187,7 @@ impl Translator<'_> {
     }
 
     fn remove_unusable_keys(&mut self, product: Product) {
+        // The pipeline decides these itself.
         for key in ["name", "debezium.defaults", "topic.routing"] {
             self.rest.remove(key);
         }
@@ -203,6 +206,7 @@ impl Translator<'_> {
             }
         }
 
+        // In `IGNORED`, a name that ends with `<setting>` stands for all keys with its start.
         let ignored = IGNORED.iter().flat_map(|(keys, _)| keys.iter().copied());
         let mut unused = Vec::new();
         for key in ignored.chain(WITHOUT_EFFECT) {

@@ -2,6 +2,10 @@
 //!
 //! An acknowledgement covers one code and one subject of a part, which is a connector or a stream. A subject
 //! `NAME@OCCURRENCE` names a single incident. The pipeline's record stores all acknowledgements.
+//!
+//! A warning with an acceptable code may be intended, and stays visible once it is acknowledged. A
+//! repairable code reports wrong rows in a destination. Its warning ends when a request states that
+//! they are `repaired`. No other warning can be acknowledged.
 
 use std::time::Duration;
 
@@ -99,7 +103,7 @@ fn connector_of<'a>(
     })
 }
 
-/// Fails unless the code is acceptable, and the connector has a warning with it for each subject.
+/// Fails unless the code fits the request, and the part has a warning with it for each subject.
 /// Returns all subjects of those warnings.
 async fn require_current(
     context: Context<'_>,

@@ -55,6 +55,7 @@ impl Checks<'_> {
         let password_key = kind.target(url, &())?.password_key();
 
         // The stored password must not be sent to another address, so only the file's is used.
+        // In a file, `MASK` stands for the stored one.
         let mut given = part.keys.clone();
         given.retain(|key, value| Some(key.as_str()) == password_key && !value.contains(MASK));
         let resolved = self.resolve(&given)?;

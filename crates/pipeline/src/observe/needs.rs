@@ -84,6 +84,7 @@ impl Checks<'_> {
         }
 
         for destination in changes.destinations.iter().filter(|it| !it.is_empty()) {
+            // For a new condition, a step of the plan has the same warning and asks for consent.
             if polled_filter_step(destination).is_none()
                 && let Some(warning) = polled_key_warning(destination)
             {
@@ -259,7 +260,8 @@ fn copy_rules_need<'a>(
     let tables = unlogged_tables(catalog, |one_table| rules.copy_problem(one_table).is_some());
 
     let wanted = destination.wanted;
-    let line = *wanted.part.lines.get(WEBHOOK_KEYS[0]).unwrap_or(&wanted.part.line);
+    let [rules_key, _masks_key] = WEBHOOK_KEYS;
+    let line = *wanted.part.lines.get(rules_key).unwrap_or(&wanted.part.line);
     Some(UnmetNeed { destination: &wanted.spec.key, line, need: RowNeed::CopyRules, tables })
 }
 
@@ -268,7 +270,7 @@ fn new_copy_rules(destination: &DestinationChange<'_>) -> Option<Rules> {
     if setting(&destination.change.after, WEBHOOK_MODE) != "copy" {
         return None;
     }
-    new_rules(destination).map(|[_, new]| new)
+    new_rules(destination).map(|[_stored, new]| new)
 }
 
 /// Returns the tables whose updates can reach `webhook` without their unchanged values.

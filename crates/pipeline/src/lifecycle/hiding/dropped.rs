@@ -45,6 +45,7 @@ impl DroppedNames {
         observed: &mut ObservedPipelines,
     ) -> Self {
         let dropped = Self::find(context, spec, observed).await.unwrap_or_default();
+        // A patch has the shorter lists of one part.
         if let Some(pipeline) = observed.pipelines.get_mut(spec.name()) {
             *pipeline = with_patches(pipeline, &dropped.patches);
         }
@@ -100,6 +101,7 @@ impl DroppedNames {
                     removal.entries.tables.clear();
                 }
             }
+            // This adds only the entries whose drop the descriptions show.
             dropped.add(&removal, &versions);
         }
         Some(dropped)

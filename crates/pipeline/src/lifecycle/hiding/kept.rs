@@ -29,6 +29,7 @@ pub(crate) async fn keep_dropped_exclusions(
     observed: &ObservedPipelines,
 ) {
     let Some(dropped) = Box::pin(find_dropped(context, spec, observed)).await else { return };
+    // The spelling turns stored patterns back into a file's entries. It needs the source's URL.
     let Some(spelling) = Wanted::of(context, spec, SOURCE_EXISTS).ok().and_then(|it| it.spelling)
     else {
         return;
@@ -61,6 +62,7 @@ async fn find_dropped(
     }
 
     // The stored login may be outdated, and a failed one can lock the account (rule R8).
+    // The descriptions alone are enough then, because a kept exclusion reveals nothing.
     if !has_new_login(&changes)
         && let Some(existing) = Box::pin(captured_columns(context, spec, pipeline)).await
     {

@@ -6,8 +6,8 @@
 //! does not get it. A person who applies the whole file reviews it, which releases it. The reviewed
 //! names are stored with the destination's rules.
 //!
-//! A takeover is the setup of a pipeline by `--recover`. `Kind::Sink` is a sink that is neither a
-//! copy nor a webhook, and is never reviewed.
+//! A takeover, or recovery, is the setup of a pipeline by `--recover`. `Kind::Sink` is a sink that
+//! is neither a copy nor a webhook, and is never reviewed.
 
 use std::collections::BTreeSet;
 
@@ -108,6 +108,7 @@ impl Checks<'_> {
         let is_recovery = is_takeover(changes);
         let releases_all = self.releases_waiting(changes);
         for DestinationChange { wanted, change, released, .. } in &mut changes.destinations {
+            // `stored_shape` parses the rules in any settings, here the planned ones.
             let has_rules =
                 !stored_shape(&change.after).is_empty() || !earlier_shape(change).is_empty();
             if wanted.kind == Kind::Sink || !has_rules {
