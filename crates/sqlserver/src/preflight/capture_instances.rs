@@ -111,7 +111,8 @@ impl Usage<'_> {
             false => format!("remove {own} from {INCLUDED_INSTANCES}"),
         };
         if wider.is_readable {
-            // Only the task knows this case, and its status shows no remedy.
+            // A preflight check would choose `wider`, so only a running task gets here. Its status
+            // shows no remedy, so `what` has the advice too.
             let what = format!(
                 "{what}; the older {name} has more columns, and is read if the settings exclude {own}, \
                  as {EXCLUDED_INSTANCES} does"

@@ -91,7 +91,7 @@ fn first_changes<'a>(
 ) -> Vec<&'a Change> {
     let mut changes = Vec::new();
     let mut planned_shapes = HashSet::new();
-    // MySQL may ignore the case of names.
+    // The planned tables' names in lower case, because MySQL may ignore the case of names.
     let mut folded_names = HashSet::new();
 
     for entry in entries.iter().take_while(|entry| entry.problem.is_none()) {
@@ -101,6 +101,7 @@ fn first_changes<'a>(
         }
 
         let name = &change.shape.table;
+        // A table with a cached definition has existed, so its loss is left to `bind`.
         if !session.target.is_known_missing(name) || tables.cache.has(name) {
             break;
         }
@@ -140,7 +141,7 @@ fn is_plain_creation(session: &WriteSession, change: &Change) -> bool {
         && !is_own_table(&shape.table.table)
 }
 
-/// Queues the records which say that the sink creates a table. Returns `None` if the table must be
+/// Queues the bookkeeping rows that announce a new table. Returns `None` if the table must be
 /// bound alone. `schemas` has those that are known to exist.
 async fn announce<'a>(
     session: &mut WriteSession,

@@ -30,7 +30,8 @@ pub(super) async fn postpone_blocked(
     for widening in planner.widenings(step, mapping) {
         let blockers = blockers(session, &widening).await?;
         if !blockers.is_empty() {
-            // The source's new type counts as followed, so that it is not planned again.
+            // The source's new type counts as followed, so that it is not planned again. Only an
+            // `Extend` has several widenings. It records nothing, so its others are planned again.
             step.record(mapping);
             mapping.postpone(&widening);
             let connector = &session.settings.connector;

@@ -50,7 +50,8 @@ impl RejectedRecord {
         // A row has a binding, which is its target table. A rejected schema change has none, so
         // `store_stop` checks its table.
         let (shape, table) = if error.cause == Cause::SchemaChange {
-            if matches!(action, Action::Gap | Action::SnapshotEnd) || !changes_only_columns(shape) {
+            let cannot_be_deferred = matches!(action, Action::Gap | Action::SnapshotEnd);
+            if cannot_be_deferred || !changes_only_columns(shape) {
                 return None;
             }
             (shape, &shape.table)
@@ -141,10 +142,10 @@ fn has_own_copy_among_others(table: &TableName, id: &str, mappings: &[TableMappi
 /// error to report, which after a stop makes the task start again.
 pub(crate) async fn stop_table(applier: &mut Applier, error: SinkError) -> SinkError {
     let Some(record) = applier.rejected.take() else { return error };
-    let may_stop = applier.may_stop_tables
+    let writer_allows_stop = applier.may_stop_tables
         && applier.session.settings.isolates_tables()
         && !applier.rows.has_waiting_rows();
-    if !may_stop || !record.has_caused(&error) {
+    if !writer_allows_stop || !record.has_caused(&error) {
         return error;
     }
 
@@ -184,7 +185,7 @@ async fn store_stop(session: &mut WriteSession, record: &RejectedRecord) -> Resu
 
     let name = shape.copy_name();
     let state = session.target.copy_state(&name.table).await?;
-    let may_stop = match &state.stop {
+    let state_allows_stop = match &state.stop {
         // If the same record fails twice, stopping the table has not left it out, and the task would loop.
         Some(earlier) => earlier.offset != Some(*offset),
         // An error during a snapshot stops the sink, because a command may be waiting for that snapshot.
@@ -195,7 +196,7 @@ async fn store_stop(session: &mut WriteSession, record: &RejectedRecord) -> Resu
         .source
         .as_deref()
         .is_some_and(|table| session.rebuilds.is_requested(&source_table(table).to_string()));
-    if !(may_stop
+    if !(state_allows_stop
         && !is_rebuilt
         && has_own_copy_among_others(table, &identity.table_id, &mappings)
         && session.target.other_writers(shape).await?.is_empty()
@@ -226,6 +227,7 @@ async fn has_written_copy(
     shape: &Shape,
     mappings: &[TableMapping],
 ) -> Result<bool> {
+    // A prepared table is still empty, and has not followed the source's earlier migrations.
     let is_written = mappings.iter().any(|mapping| {
         mapping.table == shape.table
             && mapping.origin == shape.source

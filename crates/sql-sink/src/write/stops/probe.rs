@@ -101,6 +101,7 @@ async fn alter(applier: &mut Applier, change: &Change) -> Result<()> {
     let outcome = Box::pin(applier.evolve(change, is_in_transaction)).await;
     let Applier { session, tables, editor, rows, .. } = applier;
     let Err(error) = outcome else {
+        // The next check must compare the altered table's definitions with the source's again.
         editor.follower.invalidate();
         return session.target.execute("COMMIT").await.map(drop);
     };
@@ -109,9 +110,11 @@ async fn alter(applier: &mut Applier, change: &Change) -> Result<()> {
     // The writer's memory may have a part of the failed change, so it is read from the target again.
     tables.forget_altered(&change.shape);
     if let Some(identity) = &change.shape.identity {
+        // This replaces the cached mapping.
         tables.mappings.read(session, &identity.table_id).await?;
     }
     if let Some(waiting) = &mut rows.waiting {
+        // The rows that wait for a unique value are reloaded too.
         waiting.is_outdated = true;
     }
     Err(error)
