@@ -89,6 +89,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
 
     /// Returns true once the source has finished all snapshots, and the sink has committed them.
     async fn has_received_all_tables(&mut self) -> Result<bool> {
+        // Only the worker can ask the source. Without that service, no leftover is reported.
         let worker = self.context.removal_evidence().and_then(|worker| worker.rebuild_store());
         if self.upkeep.leftovers.reads.is_none()
             && let Some(worker) = worker
@@ -109,7 +110,8 @@ impl<S: KeyedStore> KeyedWriter<S> {
         for dropped in described.iter().filter(|it| it.identity.is_dropped) {
             existing.remove(&dropped.table);
         }
-        // The source has the tables that were created again, and those without a description.
+        // No read was busy, so `idle` has all captured tables. That includes those that were
+        // created again, and those without a description.
         existing.extend(self.upkeep.leftovers.reads.iter().flat_map(|reads| &reads.idle));
         // A table that has only left the selection still exists.
         let departed = self.reporter.departed_tables();

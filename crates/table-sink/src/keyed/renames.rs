@@ -42,8 +42,8 @@ impl<S: KeyedStore> KeyedWriter<S> {
         let former_name = self.former_name_with_template(next).await?;
         let address = self.store.locate(former_name.as_ref().unwrap_or(name), &next.fields).ok();
 
-        // A copy at that address is either this table under its former name, or the retired copy of
-        // another table whose name this one takes.
+        // A copy at that address is either this table under its former name, or a renamed table
+        // that has kept the template of the name that this one takes.
         let predecessor = self.state.tables.values().find(|it| {
             let has_address = it.is_placed() && Some(&it.copy.address) == address.as_ref();
             has_address && (it.has_id_of(description) || it.former_name.as_ref() == Some(name))
@@ -54,7 +54,8 @@ impl<S: KeyedStore> KeyedWriter<S> {
             table = self.take_over_copy(predecessor, next).await?;
         }
 
-        // The earlier rows are in a copy of another name, so the table must be read again.
+        // A copy that was taken over has left the state. Any other copy of this table has its
+        // earlier rows, so the table must be read again.
         let mut others = self.state.tables.values();
         if others.any(|it| it.has_id_of(description) || it.source == description.table) {
             table.state.apply(REPLACED);

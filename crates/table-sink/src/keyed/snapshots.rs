@@ -2,7 +2,8 @@
 //!
 //! A snapshot begins by copying the table's ids to [`Space::Unconfirmed`]. Each write removes its
 //! id there, and the end deletes the remaining rows. That needs neither memory nor a mark in each
-//! row, and costs nothing in a first copy.
+//! row, and costs nothing in a first copy. The marks of a stopped table, whose rows the sink leaves
+//! out, never reach this module. A stop also makes a running snapshot count as having lost records.
 //!
 //! Before that deletion, the *guard on removals* reviews its size. If the guard objects, the rows
 //! are *kept* and reported. A *layer* is a store that joins the rows to documents, and must know of

@@ -155,6 +155,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
             return Ok(());
         }
 
+        // There is no copy for a stopped or unknown table, or for the truncate of a former name.
         match (kind, self.copy_of_mark(kind, event).await?) {
             (TableEvent::Gap(gap), _) => {
                 self.state.note(event.qualified_table(), &CopyEvent::Gap(gap));
@@ -183,6 +184,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
             }
         }
 
+        // `layout_of_row` has added the copy to the state.
         let Some(table) = self.state.tables.get(&layout.name) else { return Ok(()) };
         // A cascade-only record only reports those actions. Its own row is not selected.
         if is_cascade_only(record) || table.stop.is_some() {
