@@ -72,7 +72,8 @@ pub(in crate::definitions) fn without(engine: Engine, definition: &str) -> Strin
 
 /// Returns false for a PostgreSQL routine in a language whose comments are unknown. `sql` is in lower case.
 pub(super) fn is_sql(sql: &str) -> bool {
-    let language = body_of(sql).and_then(|[head, ..]| head.split_once(" language "));
+    // A parameter or a result column before the clause can be called `language` too.
+    let language = body_of(sql).and_then(|[head, ..]| head.rsplit_once(" language "));
     language.is_none_or(|(_, rest)| rest.starts_with("sql") || rest.starts_with("plpgsql"))
 }
 
@@ -207,5 +208,12 @@ mod tests {
             without(Engine::MySql, mysql),
             "f()\nSET n = 1--1 /*!50000 + 1 */, t = \"\\\"#\""
         );
+    }
+
+    #[test]
+    fn a_parameter_called_language_does_not_keep_the_comments() {
+        let head = "CREATE FUNCTION f(id integer, language text) RETURNS integer\n    LANGUAGE sql";
+        let routine = format!("{head} AS $$select 1 -- acme\n$$;");
+        assert_eq!(without(Engine::Postgres, &routine), format!("{head} AS $$select 1  \n$$;"));
     }
 }
