@@ -7,7 +7,7 @@
 //! [`DefinitionCatalog::losses`] only predicts. Its conditions must agree with those of
 //! [`DefinitionCatalog::apply_shape`], which removes the parts.
 
-use highwater_cdc::rules::shape::{MaskSpec, RowCondition, TableShapeSpec};
+use highwater_cdc::rules::shape::{MaskSpec, RowCondition, ShapeSpec, TableShapeSpec};
 use highwater_connector::name_parts;
 use highwater_destination::selection::Selection;
 
@@ -23,12 +23,9 @@ impl TableRules {
             return Self::of(table, &shape, false);
         }
 
-        let table_parts = name_parts(&table.name.to_string().to_lowercase());
         let mut rules = Self::default();
-        for (name, written) in &selection.shape().spec().0 {
-            if name == "*" || table_parts.ends_with(&name_parts(&name.to_lowercase())) {
-                rules.add_written(table, written);
-            }
+        for written in written_for(selection.shape().spec(), &table.name.to_string()) {
+            rules.add_written(table, written);
         }
         rules
     }
@@ -53,6 +50,19 @@ impl TableRules {
             self.names.extend(renamed.map(|(_, new)| (column.clone(), new.clone())));
         }
     }
+}
+
+/// Returns the rules of `*`, followed by those of each name that fits the qualified name `table`.
+fn written_for<'a>(spec: &'a ShapeSpec, table: &str) -> Vec<&'a TableShapeSpec> {
+    let table_parts = name_parts(&table.to_lowercase());
+    // The map's own order would put a quoted name before `*`.
+    let mut rules = Vec::from_iter(spec.0.get("*"));
+    for (name, written) in &spec.0 {
+        if table_parts.ends_with(&name_parts(&name.to_lowercase())) {
+            rules.push(written);
+        }
+    }
+    rules
 }
 
 /// Returns the values of a column that the rules mask or leave out.
@@ -133,5 +143,20 @@ impl DefinitionCatalog {
             .map(|(kind, name)| DdlChange::new(kind, &name, String::new()))
             .map(|change| change.omitted(Reason::Unsupported))
             .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rules_of_a_quoted_name_follow_those_for_every_table() {
+        let json = r#"{"*": {"where": "a = 1"}, "\"Order\"": {"where": "b = 2"}, "other": {}}"#;
+        let spec = ShapeSpec::parse(json).unwrap();
+
+        let rules = written_for(&spec, "public.Order");
+        let conditions: Vec<_> = rules.iter().map(|it| it.condition.as_deref()).collect();
+        assert_eq!(conditions, [Some("a = 1"), Some("b = 2")]);
     }
 }
