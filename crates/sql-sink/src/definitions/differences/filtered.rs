@@ -17,6 +17,7 @@ use crate::shared::types::Engine;
 /// Removes the gaps that are only a removed comment, or an enum that the copy has as text.
 pub(super) fn remove_intended(engine: Engine, gaps: &mut Vec<DefinitionGap<'_>>) {
     let enums: Vec<_> = gaps.iter().filter_map(replaced_enum).collect();
+    // An item with a `commented_kind` is a comment on an object.
     gaps.retain(|gap| match gap {
         DefinitionGap::Surplus(_) => true,
         DefinitionGap::Missing(source) => source.commented_kind.is_none(),
@@ -62,7 +63,7 @@ fn sql_modes(item: &DefinitionItem) -> Vec<&str> {
 fn is_enum_as_text(source: &DefinitionItem, target: &DefinitionItem, enums: &[String]) -> bool {
     match source.class() {
         ItemClass::Type => enums.contains(&source.name),
-        // MySQL has no named types.
+        // MySQL has no named types. A column's content is its type and its collation.
         ItemClass::Column => is_mysql_replacement(&source.content, &target.content),
         // A routine's body is stored as it was written.
         ItemClass::Routine => false,

@@ -79,6 +79,8 @@ pub(super) fn is_sql(sql: &str) -> bool {
 
 /// Splits a PostgreSQL routine into `[head, body, tail]`. The head ends with the dollar quote that
 /// opens the body, and the tail begins with the one that closes it.
+///
+/// `definition` is as the catalog or `pg_dump` prints it, or that text in lower case.
 pub(super) fn body_of(definition: &str) -> Option<[&str; 3]> {
     let keyword = definition.find("AS $").or_else(|| definition.find("as $"))?;
     let quoted = &definition[keyword + "AS ".len()..];

@@ -35,6 +35,7 @@ fn hides_any(engine: Engine, column: &HiddenColumn, labels: &[String]) -> bool {
 impl Prerequisite {
     /// Returns true for the enum of `column`, also if that is an array or has a domain over the enum.
     pub(super) fn is_enum_of(&self, column: &DefinedColumn) -> bool {
+        // The column of a domain has the labels of its base type. That of an array has none.
         let element = column.declared.trim_end_matches("[]");
         !self.labels.is_empty()
             && (self.labels == column.labels || self.references.iter().any(|it| it == element))

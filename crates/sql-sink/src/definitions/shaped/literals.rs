@@ -233,8 +233,8 @@ fn plain_length(text: &str) -> usize {
 pub(super) fn quoted_values<'a>(tokens: &[&'a str]) -> Vec<&'a str> {
     let mut values = Vec::new();
     for (at, token) in tokens.iter().enumerate() {
-        let owner = tokens[..at].iter().rfind(|it| **it != "(");
-        let is_name = owner.is_some_and(|word| is_one_of(&NAMING, word))
+        let preceding = tokens[..at].iter().rfind(|it| **it != "(");
+        let is_name = preceding.is_some_and(|word| is_one_of(&NAMING, word))
             || tokens[at + 1..].starts_with(&[":", ":", "interval"]);
         if (is_constant(token) || token.starts_with('"')) && !is_name {
             values.push(*token);
@@ -388,10 +388,11 @@ pub(super) fn enclosed<'t, 'a>(tokens: &'t [&'a str]) -> &'t [&'a str] {
 /// columns, and a number is a position or a length.
 fn has_hidden_argument(arguments: &[&str], is_hidden: &dyn Fn(&str) -> bool) -> bool {
     let is_candidate = |at: &usize| {
-        let owner = arguments[..*at].iter().rfind(|it| **it != "(").copied().unwrap_or_default();
+        let preceding =
+            arguments[..*at].iter().rfind(|it| **it != "(").copied().unwrap_or_default();
         let is_number = arguments[*at].starts_with(|first: char| first.is_ascii_digit());
         // A colon ends a cast, and `>` an operator that selects a part of a document.
-        !(is_number || matches!(owner, ":" | ">") || is_one_of(&NAMING, owner))
+        !(is_number || matches!(preceding, ":" | ">") || is_one_of(&NAMING, preceding))
     };
     !is_one_of(arguments, "select")
         && (0..arguments.len()).filter(is_candidate).any(|at| is_hidden(arguments[at]))
@@ -455,6 +456,7 @@ fn is_connecting(previous: [&str; 2], token: &str) -> bool {
         [word, "("] if word.eq_ignore_ascii_case("operator") => true,
         // This can begin MySQL's `<=>`.
         [_, "<"] if token == "=" => true,
+        // A dot directly after the name shows that it is a qualifier, and not the column.
         [schema, "."] => !schema.is_empty(),
         [_, word] if word.eq_ignore_ascii_case("distinct") => true,
         // MySQL names a text's character set with an underscore.
@@ -477,10 +479,11 @@ fn ends_with_match(engine: Engine, sql: &str, is_hidden: &dyn Fn(&str) -> bool) 
     }
 
     operand.iter().enumerate().any(|(at, token)| {
-        let owner = operand[at + 1..].iter().find(|it| **it != "(").copied().unwrap_or_default();
-        let is_name = owner == "::"
-            || SELECTING.contains(&owner)
-            || is_constant(token) && is_one_of(&NAMING, owner);
+        let preceding =
+            operand[at + 1..].iter().find(|it| **it != "(").copied().unwrap_or_default();
+        let is_name = preceding == "::"
+            || SELECTING.contains(&preceding)
+            || is_constant(token) && is_one_of(&NAMING, preceding);
         !is_name && is_hidden(token)
     })
 }
@@ -488,7 +491,7 @@ fn ends_with_match(engine: Engine, sql: &str, is_hidden: &dyn Fn(&str) -> bool) 
 /// Skips what encloses a column, and then a matching operator. Returns `None` if there is no such
 /// operator. The tokens run backwards from the column.
 fn skip_to_left_operand<'t, 'a>(mut backwards: &'t [&'a str]) -> Option<&'t [&'a str]> {
-    let mut is_enclosed = false;
+    let mut is_at_bracket = false;
     loop {
         let (&token, rest) = backwards.split_first()?;
         let previous = rest.first().copied().unwrap_or_default().to_ascii_lowercase();
@@ -525,10 +528,10 @@ fn skip_to_left_operand<'t, 'a>(mut backwards: &'t [&'a str]) -> Option<&'t [&'a
                 return (!NOT_MATCHING.contains(&token)).then_some(rest);
             }
             // This is a function, or a word such as `ANY`.
-            _ if is_enclosed && token.starts_with(is_in_word) => rest,
+            _ if is_at_bracket && token.starts_with(is_in_word) => rest,
             _ => return None,
         };
-        is_enclosed = matches!(token, "(" | "[");
+        is_at_bracket = matches!(token, "(" | "[");
     }
 }
 

@@ -20,7 +20,8 @@ impl TableRules {
     /// Returns a table's bound rules, or else those that are written for its name or for `*`.
     pub(super) fn expected(table: &DefinedTable, selection: &Selection) -> Self {
         if let Some(Ok(shape)) = selection.shape_of(&table.name.to_string()) {
-            return Self::of(table, &shape, false);
+            let is_folded = false;
+            return Self::of(table, &shape, is_folded);
         }
 
         let mut rules = Self::default();
@@ -110,7 +111,7 @@ impl DefinitionCatalog {
                 {
                     lost.push(("column clause", format!("{name}.{}", column.name)));
                 }
-                // Only a domain has a `base`, the type that the copy's column gets instead.
+                // A custom type with a `base` is a domain. The copy's column gets that base type.
                 if is_masked && column.is_custom && !column.base.is_empty()
                     || domains.iter().any(|domain| domain.is_domain_of(column))
                 {

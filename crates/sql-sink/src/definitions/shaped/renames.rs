@@ -27,6 +27,7 @@ pub(super) struct RenamedTable {
 impl RenamedTable {
     pub(super) fn of(table: &DefinedTable, selection: &Selection) -> Option<Self> {
         let source = table.name.clone();
+        // A copy's name is qualified, so there are two parts unless the table keeps its name.
         let mut parts = name_parts(&selection.copy_name(&source.to_string()).unwrap_or_default());
         let copy = match (parts.pop(), parts.pop()) {
             (Some(table), schema @ Some(_)) => TableName { schema, table },
