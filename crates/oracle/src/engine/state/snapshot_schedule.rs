@@ -132,7 +132,8 @@ impl SnapshotSchedule {
                 return Err(Refusal::Rejected(format!("at most {MAX_QUEUED} snapshots can wait")));
             }
             if new.condition.is_none() {
-                self.note_request(offset, &repair.id, &new.tables);
+                let keys: Vec<_> = new.tables.iter().map(|it| repair_key(&new.id, it)).collect();
+                self.note_request(offset, &repair.id, &keys);
             }
             self.change(offset, |snapshots| snapshots.progress.queued.push(new));
         }
@@ -141,13 +142,14 @@ impl SnapshotSchedule {
 
     /// Stores the reason for a request. Its tables share a queue with those that the source rereads
     /// automatically, but only a requested read may have an operator's consent to remove rows.
+    /// Each of `keys` is a table's name, or else a `repair_key`.
     pub(in crate::engine) fn note_request(
         &mut self,
         offset: &mut Progress,
         id: &str,
-        tables: &[String],
+        keys: &[String],
     ) {
-        let reasons = tables.iter().map(|table| (table.clone(), ReadReason::of_request(id)));
+        let reasons = keys.iter().map(|key| (key.clone(), ReadReason::of_request(id)));
         self.change(offset, |it| requested_reads(&mut it.progress).extend(reasons));
     }
 
@@ -243,10 +245,13 @@ impl SnapshotSchedule {
 
         // This is a repair or a pending table, and neither has a request id in the progress. The
         // engine began the read itself, unless `note_request` has stored a reason.
-        let table = chunk.table.to_string();
+        let key = match &progress.last_baseline {
+            Some(request) if progress.is_baseline() => repair_key(request, &chunk.table),
+            _ => chunk.table.clone(),
+        };
         let requested = requested_reads(progress);
         let reason =
-            if chunk.is_last { requested.remove(&table) } else { requested.get(&table).copied() };
+            if chunk.is_last { requested.remove(&key) } else { requested.get(&key).copied() };
         reason.unwrap_or(ReadReason::Change)
     }
 
@@ -329,4 +334,10 @@ impl SnapshotSchedule {
             }
         }
     }
+}
+
+/// Returns the key of a repair's stored reason. `request` names the sink, so that no read of the
+/// table for other consumers gets the repair's consent to remove rows.
+fn repair_key(request: &str, table: &str) -> String {
+    format!("{request}/{table}")
 }

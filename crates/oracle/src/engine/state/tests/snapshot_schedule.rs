@@ -1,7 +1,12 @@
+use std::sync::Arc;
+
+use highwater_cdc::internal::ReadReason;
+use highwater_cdc::repair::Repair;
 use highwater_cdc::snapshot::{QueuedSnapshot, Refusal};
 
 use super::{first_offset, settings};
 use crate::Scn;
+use crate::engine::snapshot_reader::{ChunkLayout, Snapshots};
 use crate::engine::state::SnapshotSchedule;
 use crate::mining::fake::table;
 use crate::snapshot::Snapshot;
@@ -52,6 +57,25 @@ fn a_pending_table_takes_precedence_over_a_baseline() {
     let outcome = schedule.begin_baseline(&mut offset, "b1", &["HR.T".to_owned()]);
 
     assert_eq!(outcome, Err(Refusal::Rejected("another snapshot is running".to_owned())));
+}
+
+#[test]
+fn an_automatic_read_does_not_take_the_consent_of_a_queued_repair() {
+    let mut schedule = idle_schedule();
+    let mut offset = first_offset();
+    let mut repair = Repair::default();
+    (repair.sink, repair.table) = ("copy".to_owned(), "HR.T".to_owned());
+    schedule.queue_repair(&mut offset, &repair).unwrap();
+    offset.add_pending_snapshots(["HR.T".to_owned()]);
+
+    for expected in [ReadReason::Change, ReadReason::Requested] {
+        schedule.begin_pending(&mut offset);
+        let layout = ChunkLayout { table: Arc::new(table("T")), version: 1, columns: Vec::new() };
+        let unordered = ("HR.T".to_owned(), Vec::new());
+        let only_chunk = schedule.reader.plan(schedule.progress(), unordered, Scn(200), layout);
+        assert_eq!(schedule.read_reason(&only_chunk), expected);
+        schedule.change(&mut offset, Snapshots::end);
+    }
 }
 
 #[test]
