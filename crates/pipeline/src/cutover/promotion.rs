@@ -74,13 +74,25 @@ const fn plan_promotion(phase: Option<Phase>, is_sink_stopped: bool) -> &'static
     use PromotionStep::{CompleteTarget, Prepare, RemoveSink, StopSink};
 
     match phase {
-        // A crash followed the sink's stop. A stopped sink cannot catch up again.
+        // An interrupted run or an operator has stopped the sink, so it cannot catch up again.
         Some(Phase::Verified) if is_sink_stopped => &[StopSink, CompleteTarget, RemoveSink],
         None | Some(Phase::Verified) => &[Prepare, StopSink, CompleteTarget, RemoveSink],
         Some(Phase::Stopped) => &[StopSink, CompleteTarget, RemoveSink],
         // The target is complete. Creating its definitions again could undo the changes of applications.
         Some(_) => &[RemoveSink],
     }
+}
+
+/// Returns the line of the printed plan that tells how current the promoted copy will be.
+fn catch_up_line(steps: &[PromotionStep], sink: &str) -> String {
+    if steps.contains(&PromotionStep::Prepare) {
+        return "  Wait until the copy has caught up.".to_owned();
+    }
+    format!(
+        "  Leave out the changes since its sink was stopped. To include them, first run: \
+         highwater connector resume {}",
+        shell_word(sink)
+    )
 }
 
 /// Rejects a cut-over of a copy whose sink a promotion has stopped. The cut-over's `--finish` would remove
@@ -234,7 +246,7 @@ impl PromotionRun<'_> {
         let steps = plan_promotion(phase, is_stopped(self.api, &sink.name).await?);
         // A final marker proves that an earlier run had consent.
         if !stored.as_ref().is_some_and(Marker::is_final) {
-            self.ask_for_promotion()?;
+            self.ask_for_promotion(steps, &sink.name)?;
         }
 
         let mut marker = stored.unwrap_or_else(|| Marker::new(pipeline, &self.source_database, 0));
@@ -263,10 +275,10 @@ impl PromotionRun<'_> {
         Ok(markers.into_iter().find(|marker| marker.is_promotion))
     }
 
-    fn ask_for_promotion(&self) -> Result<()> {
+    fn ask_for_promotion(&self, steps: &[PromotionStep], sink: &str) -> Result<()> {
         let operator = self.log.operator;
         operator.note(&format!("Plan for promoting {}", safe(&self.target_label)));
-        operator.note("  Wait until the copy has caught up.");
+        operator.note(&catch_up_line(steps, sink));
         operator.note("  Stop writing to it for good, and remove it from the pipeline.");
         operator.note("  Create its triggers and foreign keys, and set its sequences.");
 
@@ -366,5 +378,13 @@ mod tests {
         assert!(!plan_promotion(Some(Phase::Verified), true).contains(&Prepare));
         assert!(plan_promotion(Some(Phase::Stopped), false).contains(&CompleteTarget));
         assert_eq!(plan_promotion(Some(Phase::Done), true), [RemoveSink]);
+    }
+
+    #[test]
+    fn the_plan_promises_no_wait_for_a_stopped_sink() {
+        for (is_sink_stopped, expected) in [(false, "caught up."), (true, "resume copy")] {
+            let steps = plan_promotion(Some(Phase::Verified), is_sink_stopped);
+            assert!(catch_up_line(steps, "copy").ends_with(expected));
+        }
     }
 }
