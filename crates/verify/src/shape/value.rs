@@ -74,6 +74,7 @@ fn apply_operation(column: Column, operation: &ValueOperation) -> Column {
             (format!("{function}({})", uncollated(&column)), type_name)
         }
         ValueOperation::Remainder(divisor) => (format!("({value} % {divisor})"), None),
+        // A condition can cast only in PostgreSQL: to text, or from the text of a JSON member.
         ValueOperation::Cast(to) => {
             let type_name = match to {
                 CastType::Integer | CastType::Decimal => "numeric",
@@ -101,6 +102,7 @@ fn apply_operation(column: Column, operation: &ValueOperation) -> Column {
                 _ => (format!("({value} ->> {step})"), Some("text")),
             }
         }
+        // Only MySQL has these paths. The parser admits no key that would need an escape.
         ValueOperation::Path(keys, result) => {
             let path = format!(r#"$."{}""#, keys.join(r#"".""#));
             (mysql_member(&value, &path, *result), Some("text"))

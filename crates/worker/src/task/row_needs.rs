@@ -27,6 +27,7 @@ use crate::plan::SinkPipeline;
 use crate::storage::{Cluster, log_error};
 
 /// The end of the JSON text that a source sends by default for a value that it does not know.
+/// A custom placeholder with another ending is not recognized.
 const PLACEHOLDER_END: &str = "_unavailable_value\"";
 
 /// The offset of each table's last record that does not meet a sink's needs.

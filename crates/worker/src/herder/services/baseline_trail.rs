@@ -26,7 +26,8 @@ use crate::task::row_needs::UnsuitableRecords;
 /// The shortest time between two requests for a table.
 const REQUEST_PAUSE: Duration = Duration::from_secs(2);
 
-/// The number of reads of a table that may end without a usable snapshot (rule R8).
+/// The number of reads of a table that may end without a usable snapshot. The limit keeps a
+/// waiting consumer from loading the database without end.
 const MAX_ATTEMPTS: u32 = 3;
 
 /// The time for which a table is not requested after its last attempt has failed.
@@ -90,7 +91,8 @@ enum Replacement {
     Await,
 }
 
-/// Keeps a new consumer from starting at a table's retained snapshot.
+/// Keeps a new consumer from starting at a table's retained snapshot. Only `Idle` and `Snapshot`
+/// allow that start. In `Snapshot`, another read is already due, so no request is needed.
 fn rule_out(state: &mut ReadState, replacement: Replacement) {
     match state {
         ReadState::Idle if replacement == Replacement::Request => *state = ReadState::Stale,
@@ -171,6 +173,7 @@ impl BaselineTrail {
     }
 
     /// Counts a request for those of `tables` that are due, and returns them. The caller sends it.
+    /// Tables after the first `request_limit` wait until earlier ones have their snapshots.
     ///
     /// # Errors
     /// A table still lacks a usable snapshot after `MAX_ATTEMPTS` requests.
