@@ -145,6 +145,8 @@ pub struct Lineage {
     versions: HashMap<TableKey, Arc<LineageVersion>>,
     newest_by_id: HashMap<String, Arc<LineageVersion>>,
     newest_by_name: HashMap<String, Arc<LineageVersion>>,
+    /// The first version with columns under each name. A partition stands for its parents.
+    first_by_name: HashMap<String, Arc<LineageVersion>>,
     /// The most recently described partition of each top-level partitioned table, keyed by the ID
     /// of that top-level table.
     newest_by_tree: HashMap<String, Arc<LineageVersion>>,
@@ -226,6 +228,12 @@ impl Lineage {
                 self.first_with_ids.insert(name.clone(), version.clone());
             }
             self.newest_by_id.insert(id, version.clone());
+        }
+
+        if !version.columns.is_empty() {
+            for table in &version.tables {
+                self.first_by_name.entry(table.clone()).or_insert_with(|| Arc::clone(&version));
+            }
         }
 
         self.newest_by_tree.extend(root.map(|root| (root, version.clone())));

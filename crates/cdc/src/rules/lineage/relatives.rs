@@ -59,6 +59,14 @@ impl Lineage {
         // An original that only a later version shows also covers the rows of this one.
         let mut originals = version.originals.clone();
         originals.add(&newest.originals);
+        // `relate` could not compare an original that is described later, or only as partitions.
+        // Its first version is used, so that its later changes cannot end the resemblance.
+        for name in &originals.named {
+            if self.first_by_name.get(name).is_some_and(|it| version.has_most_columns_of(it)) {
+                originals.resembled.insert(name.clone());
+            }
+        }
+
         // A rule may know an original by another of its names, so those count too.
         for names in [&mut originals.resembled, &mut originals.named] {
             let versions = names.iter().filter_map(|name| self.newest_version_named(name));

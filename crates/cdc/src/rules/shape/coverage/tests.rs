@@ -99,6 +99,19 @@ fn a_rule_covers_the_work_and_backup_tables_that_have_its_columns() {
 }
 
 #[test]
+fn a_list_of_key_columns_covers_a_backup_that_precedes_its_original() {
+    let spec = ShapeSpec::parse(&json!({ "users": { "columns": ["id"] } }).to_string()).unwrap();
+    let shape = DestinationShape::new(spec, None).unwrap();
+    let wider = table("1", "users", 2, "id email region a b c d");
+
+    for (columns, is_covered) in [("id email region", true), ("id path size", false)] {
+        let backup = table("2", "old_users", 1, columns);
+        let known = lineage(&[backup.clone(), users(), wider.clone()]);
+        assert_eq!(shape.bind(&known, &backup, &[]).unwrap().is_some(), is_covered, "{columns}");
+    }
+}
+
+#[test]
 fn a_relative_has_the_former_names_of_its_original() {
     let renamed = table("1", "people", 2, "id email:mail region");
     let copy = table("2", "people_new", 1, "id mail region");
