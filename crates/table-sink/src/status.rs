@@ -92,6 +92,7 @@ impl<'a> CopyStatus<'a> {
         if let Some(pipeline) = self.pipeline
             && state.lasting_defect().is_some_and(|defect| defect != Defect::Replaced)
         {
+            // `DISCARDS` is the clause that a snapshot removes the rows that only a copy has.
             warning = format!("{warning}, {DISCARDS}: {}", Action::snapshot(table).of(pipeline));
         }
         self.warn(warning_code::COPY_INCOMPLETE, table, warning);

@@ -28,7 +28,7 @@ pub(super) enum SinkAge {
 /// The pending step that ends an earlier connector's rights, before a new sink gets its name.
 pub(super) struct Succession<S> {
     store: S,
-    /// The tables whose addresses the plan has checked.
+    /// The tables whose addresses the plan has checked. Only their rights pass to the new sink.
     kept: Vec<Table>,
 }
 
@@ -89,6 +89,7 @@ pub(super) async fn occupied_tables<K: StoreKind>(
     let own = OwnPlaces::parse(state.as_deref())
         .map_err(|what| rejected(&what, "give the destination another name"))?;
 
+    // A stored sink without a state has committed nothing, so its consent still applies.
     let is_past_first_start =
         (age == SinkAge::Stored && state.is_some()) || is_reapplied_file(options);
 
@@ -99,7 +100,8 @@ pub(super) async fn occupied_tables<K: StoreKind>(
         }
         if let Some(data) = K::existing_data(store, table).await.map_err(unusable)? {
             let what = conflict(&data, table);
-            // The store records the lost pipeline's own data as this connector's, so this data is foreign.
+            // A takeover sets `overwrite` only for the lost pipeline's own data. The store records
+            // that as this connector's, so this data is foreign.
             if options.is_takeover {
                 return Err(takeover_does_not_cover(&what));
             }

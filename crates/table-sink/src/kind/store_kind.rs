@@ -22,7 +22,8 @@ use crate::keyed::{KeyedSink, KeyedStore, Space, Table};
 /// One product that keeps documents by id. Only the `async` methods contact it.
 #[async_trait]
 pub trait StoreKind: Send + Sync + 'static {
-    /// The store. `verify` and the plan read it without a claim.
+    /// The store. `verify` and the plan read it without [`KeyedStore::claim`], which would fence
+    /// a running sink.
     type Store: KeyedStore;
 
     /// Its names and settings.

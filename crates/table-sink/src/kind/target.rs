@@ -221,6 +221,7 @@ impl<K: StoreKind, L: DocumentLayer> Target for StoreTarget<K, L> {
         let completed = match &mut self.planned {
             Some(tables) => L::plan(api.operator(), &written, tables)?,
             None => {
+                // The join columns, which `by` names, cannot be derived without the foreign keys.
                 let outline = with_schemas(written, &draft.source_config)?;
                 api.operator().warn(
                     "the source's tables are not known yet, so documents is not checked; it needs \

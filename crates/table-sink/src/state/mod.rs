@@ -89,7 +89,9 @@ impl CopyState {
                 self.defect = self.lasting_defect();
                 self.abandon_snapshot_with(Defect::SkippedChange);
             }
+            // The trail lacks records, which may include rows of the running snapshot.
             CopyEvent::Gap(Gap::NeedsSnapshot) => self.abandon_snapshot_with(Defect::Replaced),
+            // Existing rows lack a new column's default. No row is lost, so the snapshot continues.
             CopyEvent::Gap(Gap::MissingDefault) => self.add_lasting_defect(Defect::Replaced),
             CopyEvent::Damaged(defect) => self.add_lasting_defect(defect),
             // This is not a lasting defect, because a running snapshot still delivers the row.

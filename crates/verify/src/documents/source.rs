@@ -156,6 +156,9 @@ impl DocumentSource<'_> {
     }
 
     /// Returns true if the source accepts the outer rows' values in a condition on a member's table.
+    ///
+    /// Only SQL can select by other columns than the key. The values become literals, which match
+    /// exactly only within one type, and only in a type that can be a key.
     fn can_select(&self, outer: &Pair, member: &Branch) -> bool {
         let mut links = member.outer.positions().into_iter().zip(member.inner.positions());
         matches!(self, Self::Sql { .. })

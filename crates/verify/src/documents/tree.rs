@@ -94,6 +94,7 @@ impl DocumentTree {
     /// Returns the root's pair for a report, in which each member is a further column.
     pub(crate) fn reported_pair(&self) -> Pair {
         let mut pair = self.pair.clone();
+        // A report takes the names of differing columns from the source's side.
         for Branch { field, .. } in &self.members {
             pair.sides[SOURCE].columns.push((Column::of_postgres(field, "text", ""), Form::Text));
         }
@@ -115,6 +116,7 @@ impl DocumentTree {
     pub(crate) fn hash_stored(&self, stored: &StoredRow) -> HashedRow {
         let columns = self.pair.sides[TARGET].columns.iter();
         let values = columns.map(|(column, _)| stored.values.get(&column.name).cloned());
+        // Only a source's value can be unfit for the target's type, and so count as NULL.
         let has_null_for_unfit = false;
         let mut row = HashedRow::new(&self.pair, values.collect(), has_null_for_unfit);
         clear_unread(&mut row.digests, &self.unread);
