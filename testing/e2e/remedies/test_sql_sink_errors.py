@@ -176,6 +176,9 @@ class Postgres(SinkTest):
         self.target("""CREATE TABLE t (id int PRIMARY KEY, note text) PARTITION BY LIST (id);
             CREATE TABLE old PARTITION OF t FOR VALUES IN (-1); CREATE TABLE rest PARTITION OF t DEFAULT""")
         self.replicate()
+        # A first snapshot into empty tables removes no rows, so it needs no stop.
+        self.shows("SELECT id FROM t", "-1", "1")
+        self.source("TRUNCATE t; INSERT INTO t VALUES (1, 'first')")
         self.recover("SQL_SINK_TABLE", "DETACH PARTITION old")
         self.shows("SELECT note FROM old", "kept")
 

@@ -23,7 +23,7 @@ class TableTopics(SinkTest):
         sink |= {f"{part}.converter": "JsonConverter" for part in ("key", "value")}
         sink |= {f"{part}.converter.schemas.enable": "false" for part in ("key", "value")}
         self.capture(PER_TABLE)
-        other = self.server.rest("GET", f"/connectors/{source}/config")
+        other = self.server.rest("GET", f"/connectors/{source}/config") | self.source_login
         other |= dict.fromkeys(["name", "database.dbname", "topic.prefix", "slot.name"], "other")
         self.server.rest("PUT", "/connectors/other/config", other)
         self.addCleanup(self.highwater, "connector", "delete", "other", "--drop-slot", check=False)
@@ -46,7 +46,7 @@ class TableTopics(SinkTest):
         self.cluster.run("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1), (2), (3)", second)
         self.replicate({"topics": topic, "collection.name.format": "${source.db}"}, PER_TABLE)
         self.shows(f"SELECT id FROM {self.name}", "1", "2", "3")
-        config = self.server.rest("GET", f"/connectors/{source}/config")
+        config = self.server.rest("GET", f"/connectors/{source}/config") | self.source_login
         config |= dict.fromkeys(["name", "database.dbname", "topic.prefix", "slot.name"], second)
         config |= {"transforms": "one", "transforms.one.type": "RegexRouter"}
         config |= {"transforms.one.regex": ".*public.t", "transforms.one.replacement": topic}
