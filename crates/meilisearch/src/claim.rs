@@ -50,7 +50,7 @@ struct StateDocument {
     commit: Option<Commit>,
     /// The sink's own state, with its checkpoint.
     state: Option<String>,
-    /// How far each index has been checked for the writes of others.
+    /// The times up to which the indexes have been checked for the writes of others.
     checked: CheckedTimes,
     disturbance: String,
 }
