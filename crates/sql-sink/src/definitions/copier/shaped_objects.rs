@@ -23,6 +23,7 @@ use highwater_database::ReadOnlySession;
 
 use super::Copier;
 use crate::definitions::changes::DdlChange;
+use crate::definitions::differences::DefinitionLedger;
 use crate::definitions::dump::{self, DumpEntry, DumpPhase};
 use crate::definitions::foreign::DefinitionConverter;
 use crate::definitions::model::{DefinedTable, DefinitionCatalog, Omission, OtherObject, Reason};
@@ -42,6 +43,9 @@ use crate::shared::sql::SinkDialect as _;
 use crate::shared::types::Engine;
 
 const MATERIALIZED_VIEW: &str = "MATERIALIZED VIEW";
+
+/// The start of each [`ledger_id`].
+const LEDGER_PREFIX: &str = "shaped ";
 
 /// The kinds of dumped object that come with the tables, or that a shaped copy never gets. A comment
 /// can quote any value.
@@ -239,7 +243,7 @@ fn mysql_candidate(object: &OtherObject) -> Candidate {
 
 /// Returns the name of a MySQL view or routine in the ledger, which lists what Highwater has copied.
 fn ledger_id(kind: &str, name: &str) -> String {
-    format!("shaped {kind} {name}")
+    format!("{LEDGER_PREFIX}{kind} {name}")
 }
 
 /// Returns true if a copy gets the values of each column by which its source `table` is partitioned.
@@ -513,23 +517,56 @@ async fn drop_outdated_objects(
         script.after.iter().map(|it| (ledger_id(&it.kind, &it.name), it.sql())).collect();
     let mut ledger = runner.store().ledger().await?;
 
+    let mut present = CatalogSession::Separate(session).others().await?;
     let mut drops = Vec::new();
-    for OtherObject { kind, name, definition, .. } in
-        CatalogSession::Separate(session).others().await?
-    {
-        let id = ledger_id(&kind, &name);
-        let is_outdated = missing.remove(&id) != Some(definition);
+    for OtherObject { kind, name, definition, .. } in &present {
+        let id = ledger_id(kind, name);
+        let is_outdated = missing.remove(&id).as_ref() != Some(definition);
         // A dropped sequence would lose its value.
         if is_outdated && ledger.has_id(&id) && kind != "sequence" {
-            let sql = format!("DROP {kind} IF EXISTS {}", Engine::MySql.quoted(&name));
-            drops.push(DdlChange::new(&format!("removal of {kind}"), &name, sql));
+            let sql = format!("DROP {kind} IF EXISTS {}", Engine::MySql.quoted(name));
+            drops.push(DdlChange::new(&format!("removal of {kind}"), name, sql));
         }
     }
+
+    if !drops.is_empty() {
+        runner.create_all(drops).await?;
+        // An object whose drop was rejected must stay in the ledger.
+        present = CatalogSession::Separate(session).others().await?;
+    }
+    forget_dropped(&mut ledger, script, &present);
 
     // The caller creates these afterwards. Recording them first keeps them Highwater's in a crash.
     for id in missing.into_keys() {
         ledger.add_id(id);
     }
-    runner.store().set_ledger(&ledger).await?;
-    runner.create_all(drops).await
+    runner.store().set_ledger(&ledger).await
+}
+
+/// Forgets the MySQL objects that are neither planned nor `present` in the target, so that the
+/// operator may create others with their names.
+fn forget_dropped(ledger: &mut DefinitionLedger, script: &Script, present: &[OtherObject]) {
+    let mut kept: BTreeSet<_> = present.iter().map(|it| ledger_id(&it.kind, &it.name)).collect();
+    kept.extend(script.after.iter().map(|it| ledger_id(&it.kind, &it.name)));
+    ledger.retain_ids(|id| !id.starts_with(LEDGER_PREFIX) || kept.contains(id));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_dropped_mysql_view_frees_its_name_unless_it_is_created_again() {
+        let ids = ["shaped view gone", "shaped view changed", "shaped view stuck", "another id"];
+        let mut ledger = DefinitionLedger::default();
+        for id in ids {
+            ledger.add_id(id.to_owned());
+        }
+        let after = vec![DdlChange::new("view", "changed", String::new())];
+        let stuck =
+            OtherObject { kind: "view".into(), name: "stuck".into(), ..OtherObject::default() };
+
+        forget_dropped(&mut ledger, &Script { after, ..Script::default() }, &[stuck]);
+        assert_eq!(ids.map(|id| ledger.has_id(id)), [false, true, true, true]);
+    }
 }

@@ -75,6 +75,10 @@ impl DefinitionLedger {
         self.owned.insert(id);
     }
 
+    pub(in crate::definitions) fn retain_ids(&mut self, keeps: impl Fn(&str) -> bool) {
+        self.owned.retain(|id| keeps(id));
+    }
+
     /// Replaces the claims with the ids of those items that exist.
     pub(super) fn settle(&mut self, target: &[DefinitionItem]) {
         self.owned = target.iter().filter(|item| self.owns(item)).map(DefinitionItem::id).collect();
