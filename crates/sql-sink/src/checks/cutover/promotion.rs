@@ -314,15 +314,27 @@ async fn written_copies(target: &mut Database, sink: &str) -> Result<Vec<TableNa
         Engine::Postgres => target.value("SELECT current_schema()").await?,
         Engine::MySql => target.name.clone(),
     };
+    // Such a server can list a table in another case than the sink has registered.
+    let folds_case = target.engine == Engine::MySql
+        && target.value("SELECT @@lower_case_table_names").await? != "0";
 
     let mut written = BTreeSet::new();
     for copy in written_tables(target, Some(sink)).await? {
         let record::TableName { schema, table } = source_table(&copy.target);
-        written
-            .insert(TableName { schema: schema.unwrap_or_else(|| default_schema.clone()), table });
+        let name = TableName { schema: schema.unwrap_or_else(|| default_schema.clone()), table };
+        written.insert(comparable(&name, folds_case));
     }
     let existing = target.tables().await?.into_iter().map(|table| table.name);
-    Ok(existing.filter(|name| written.contains(name)).collect())
+    Ok(existing.filter(|name| written.contains(&comparable(name, folds_case))).collect())
+}
+
+/// Returns the form in which the target compares a table's name.
+fn comparable(name: &TableName, folds_case: bool) -> TableName {
+    if folds_case {
+        TableName { schema: name.schema.to_lowercase(), table: name.table.to_lowercase() }
+    } else {
+        name.clone()
+    }
 }
 
 /// Fails if a row of `copies` violates a validated foreign key, which the sink may have bypassed.
@@ -342,4 +354,17 @@ async fn check_parents(
     // The remedy is then to correct the rows in the copy, because the sink has stopped.
     let is_live = true;
     check_foreign_keys(log, target, &keys, is_live).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_is_found_in_another_case_only_if_the_server_folds_names() {
+        let registered = TableName { schema: "Shop".into(), table: "Orders".into() };
+        let listed = TableName { schema: "shop".into(), table: "orders".into() };
+        assert_eq!(comparable(&registered, true), comparable(&listed, true));
+        assert_ne!(comparable(&registered, false), comparable(&listed, false));
+    }
 }
