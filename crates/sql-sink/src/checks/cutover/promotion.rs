@@ -261,6 +261,7 @@ impl SqlCutover<'_> {
             schema = schema.for_promotion();
         } else if let Some(last) = SchemaCopySteps::of(endpoints, configs, &self.narrowing) {
             // The last stage needs `pg_dump`, so its absence must show while the sink still runs.
+            // `for_promotion` consumes and changes the steps, so the trial uses a second value.
             last.for_promotion().copier_for(self.log.operator, Stage::Cutover).await?;
         }
         Ok(rejected_among(self.log, schema.finish(self.log.operator, stage).await?))
@@ -351,9 +352,9 @@ async fn check_parents(
              Each foreign key that has such rows is named below.",
         );
     }
-    // The remedy is then to correct the rows in the copy, because the sink has stopped.
-    let is_live = true;
-    check_foreign_keys(log, target, &keys, is_live).await
+    // The sink has stopped for good, so a correction in the source would not reach the copy.
+    let is_corrected_in_target = true;
+    check_foreign_keys(log, target, &keys, is_corrected_in_target).await
 }
 
 #[cfg(test)]

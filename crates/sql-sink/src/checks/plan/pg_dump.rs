@@ -103,7 +103,8 @@ fn execute(arguments: &[String], environment: &[(&str, String)]) -> Result<Strin
         let mut command = Command::new(program);
         command.args(FLAGS).args(arguments);
         for (name, value) in environment {
-            // Before version 16, libpq ignores the variable, but rejects the parameter.
+            // Before version 16, libpq ignores this variable, and would log in with any method. It
+            // rejects the equivalent parameter, so the next program is tried instead.
             if *name == "PGREQUIREAUTH" && !value.is_empty() {
                 command.arg(format!("--dbname=require_auth={value}"));
             }

@@ -26,8 +26,9 @@ impl PrivilegeCatalog {
         self.service.is_some_and(|service| service.application_roles().contains(&role))
     }
 
-    /// Removes the grants to the service's application roles that `new` lacks. The move to `new` could
-    /// not copy them, and the applications need them again when they come back.
+    /// Removes from the old database's catalog the grants to those application roles of its service
+    /// that the `new` database lacks. The cut-over could not copy these grants, so the way back
+    /// must not revoke them.
     pub(super) fn ignore_roles_missing_from(&mut self, new: &Self) {
         let mut missing = self.service.map_or(&[][..], Service::application_roles).to_vec();
         missing.retain(|role| !new.roles.contains_key(*role));

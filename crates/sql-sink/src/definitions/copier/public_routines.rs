@@ -23,7 +23,8 @@ const PUBLIC_ROUTINES: &str = "SELECT oid::regprocedure FROM pg_proc
 
 /// The user's routines that `PUBLIC` may not call, although the default privileges would allow that.
 pub(super) struct ClosedRoutines {
-    /// The OID and the name of each.
+    /// The OID and the signature of each. `CatalogSession::Separate` empties the search path, so a
+    /// signature has its schemas, and means the same in every session.
     rows: BTreeSet<[String; 2]>,
 }
 

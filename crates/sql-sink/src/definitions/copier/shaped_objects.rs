@@ -307,7 +307,7 @@ impl Copier {
                 continue;
             }
 
-            // A table that the operator has created keeps its layout.
+            // In PostgreSQL, a table that the operator has created keeps its layout.
             let mut own = managed.iter().filter(|it| it.source == table.name);
             let sql = match shaped.engine {
                 Engine::MySql if is_portable_partitioning(&table.partitioning) => {
@@ -329,6 +329,7 @@ impl Copier {
         let Some(objects) = &self.shaped_objects else {
             return Ok(self.original_tables().await?.losses(&self.settings.selection));
         };
+        // `others` has the objects of the whole source, although no table is named.
         let others = self.source(&[]).await?.others;
         // The copies may not exist yet, so the source's tables stand for them.
         let copies = self.original_tables().await?;
@@ -421,7 +422,9 @@ impl Copier {
 
         // The rules affect none of the remaining objects. `new` also sets `has_column_rules` from
         // the sink's settings, so the flag is cleared afterwards.
-        let mut translator = TableTranslator::new(&self.settings, [source, &target], &names, false);
+        let has_column_rules = false;
+        let mut translator =
+            TableTranslator::new(&self.settings, [source, &target], &names, has_column_rules);
         translator.has_column_rules = false;
         script.add_others(&translator, &kept, &[]);
         Ok(script)
