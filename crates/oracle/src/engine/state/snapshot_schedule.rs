@@ -44,8 +44,9 @@ pub(in crate::engine) struct SnapshotSchedule {
 impl SnapshotSchedule {
     pub(in crate::engine) fn new(
         settings: Arc<EngineSettings>,
-        stored: highwater_cdc::snapshot::Progress,
+        mut stored: highwater_cdc::snapshot::Progress,
     ) -> Self {
+        upgrade_repair_reasons(&mut stored);
         let reader = Snapshots::new(settings.snapshot.clone(), stored);
         Self { settings, reader, awaited_ddl: None }
     }
@@ -340,4 +341,30 @@ impl SnapshotSchedule {
 /// table for other consumers gets the repair's consent to remove rows.
 fn repair_key(request: &str, table: &str) -> String {
     format!("{request}/{table}")
+}
+
+/// Moves each unfinished repair's reason to its `repair_key`. Earlier releases stored it under the
+/// table's name, where the next automatic read of that table would find it.
+fn upgrade_repair_reasons(progress: &mut highwater_cdc::snapshot::Progress) {
+    let mut reads = Vec::new();
+    if let Some(request) = &progress.last_baseline
+        && progress.is_baseline()
+    {
+        let unread = progress.named_tables().into_keys().filter(|it| progress.wants(it));
+        reads.extend(unread.map(|table| (request.clone(), table.to_owned())));
+    }
+    for queued in &progress.queued {
+        reads.extend(queued.tables.iter().map(|table| (queued.id.clone(), table.clone())));
+    }
+
+    let reasons = requested_reads(progress);
+    for (request, table) in reads {
+        let key = repair_key(&request, &table);
+        if repair::of_request(&request).is_some_and(|it| it.condition.is_none())
+            && !reasons.contains_key(&key)
+            && let Some(reason) = reasons.remove(&table)
+        {
+            reasons.insert(key, reason);
+        }
+    }
 }

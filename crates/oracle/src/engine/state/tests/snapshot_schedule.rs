@@ -1,8 +1,8 @@
 use std::sync::Arc;
 
-use highwater_cdc::internal::ReadReason;
+use highwater_cdc::internal::{ReadReason, requested_reads};
 use highwater_cdc::repair::Repair;
-use highwater_cdc::snapshot::{QueuedSnapshot, Refusal};
+use highwater_cdc::snapshot::{Progress, QueuedSnapshot, Refusal};
 
 use super::{first_offset, settings};
 use crate::Scn;
@@ -75,6 +75,20 @@ fn an_automatic_read_does_not_take_the_consent_of_a_queued_repair() {
         let only_chunk = schedule.reader.plan(schedule.progress(), unordered, Scn(200), layout);
         assert_eq!(schedule.read_reason(&only_chunk), expected);
         schedule.change(&mut offset, Snapshots::end);
+    }
+}
+
+#[test]
+fn a_repair_of_an_earlier_release_keeps_its_consent_to_itself() {
+    for repair in [
+        r#""complete":true,"queued":[{"id":"hw.repair/copy","tables":["HR.T"]}]"#,
+        r#""scope":["HR.T"],"baseline":true,"last_baseline":"hw.repair/copy""#,
+    ] {
+        let json = format!(r#"{{"v":1,{repair},"requested":{{"HR.T":"requested"}}}}"#);
+        let mut schedule =
+            SnapshotSchedule::new(settings(&[]), Progress::read(Some(&json)).unwrap());
+        let keys: Vec<_> = requested_reads(&mut schedule.reader.progress).keys().collect();
+        assert_eq!(keys, ["hw.repair/copy/HR.T"]);
     }
 }
 
