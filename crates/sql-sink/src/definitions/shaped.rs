@@ -513,6 +513,7 @@ impl DefinitionCatalog {
             }
         }
         self.replace_enums(&enums);
+        self.unconstrain_domains(&domains);
     }
 
     /// Removes the stopped tables, whose copies stay as they are. Returns the rules of every table,

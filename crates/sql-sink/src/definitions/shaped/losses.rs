@@ -113,7 +113,7 @@ impl DefinitionCatalog {
                 }
                 // A custom type with a `base` is a domain. The copy's column gets that base type.
                 if is_masked && column.is_custom && !column.base.is_empty()
-                    || domains.iter().any(|domain| domain.is_domain_of(column))
+                    || domains.iter().any(|domain| domain.is_named_in(&column.declared))
                 {
                     lost.push(("domain", format!("{name}.{}", column.name)));
                 }
