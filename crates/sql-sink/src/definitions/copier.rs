@@ -640,6 +640,7 @@ impl Copier {
         }
 
         runner.create_all(std::mem::take(&mut script.after)).await?;
+        Box::pin(self.forget_rejected(runner, session)).await?;
         self.refresh_views(runner, is_cutover).await?;
         if self.is_handing_over {
             Box::pin(trial::try_postponed(runner, &script.at_cutover)).await?;

@@ -458,6 +458,26 @@ impl Copier {
         Ok(script)
     }
 
+    /// Forgets the MySQL objects that were recorded before their creation, which the target then rejected.
+    /// Otherwise the next pass would drop the operator's replacement as an outdated copy.
+    pub(super) async fn forget_rejected(
+        &self,
+        runner: &mut DdlRunner<'_>,
+        session: &mut ReadOnlySession,
+    ) -> Result<()> {
+        if self.shaped_objects.is_none()
+            || self.settings.engine() != Engine::MySql
+            || runner.rejected.is_empty()
+        {
+            return Ok(());
+        }
+
+        let present = CatalogSession::Separate(session).others().await?;
+        let mut ledger = runner.store().ledger().await?;
+        forget_dropped(&mut ledger, &Script::default(), &present);
+        runner.store().set_ledger(&ledger).await
+    }
+
     /// Drops the copied views that the `script` lacks or that the source has changed, and those that
     /// read them. `CREATE OR REPLACE` could not remove a column.
     async fn drop_outdated_views(
@@ -571,5 +591,9 @@ mod tests {
 
         forget_dropped(&mut ledger, &Script { after, ..Script::default() }, &[stuck]);
         assert_eq!(ids.map(|id| ledger.has_id(id)), [false, true, true, true]);
+
+        // After the pass, no creation is pending, so a view that the target has rejected is forgotten.
+        forget_dropped(&mut ledger, &Script::default(), &[]);
+        assert_eq!(ids.map(|id| ledger.has_id(id)), [false, false, false, true]);
     }
 }
