@@ -160,6 +160,14 @@ class Invalidation(RedisTest):
         self.assertNotIn("warnings", self.status())
         self.export_has_empty_plan()
 
+    def test_a_replica_identity_is_the_key_before_the_primary_key(self):
+        self.sql("""UPDATE orders SET note = id::text; ALTER TABLE orders ALTER note SET NOT NULL;
+            CREATE UNIQUE INDEX by_note ON orders (note); ALTER TABLE orders REPLICA IDENTITY USING INDEX by_note""")
+        self.deliver(mode="invalidate", keys={"orders": "order:{note}"})
+        self.fill("order:gift")
+        self.sql("INSERT INTO orders VALUES (17, 'gift')")
+        self.has_keys("order:*")
+
     def test_keys_that_a_restart_restores_are_deleted_again(self):
         self.start()
         self.fill("order:1", "order:1:lock")

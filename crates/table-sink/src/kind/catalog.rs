@@ -161,7 +161,7 @@ impl KeyChoice {
         Ok(Self { configured: configured.unwrap_or_default(), identities })
     }
 
-    /// Returns the positions of the configured key, or else the primary key, or else the replica identity.
+    /// Returns the positions of the configured key, or else the replica identity, or else the primary key.
     fn key_positions(&self, name: &str, table: &ReceivedTable) -> Vec<usize> {
         let columns = &table.columns;
         let names = columns.iter().map(|column| column.name.as_str());
@@ -169,11 +169,11 @@ impl KeyChoice {
             return configured;
         }
 
-        let mut key: Vec<_> = (0..columns.len()).filter(|at| columns[*at].is_key).collect();
+        let mut key: Vec<_> = (0..columns.len())
+            .filter(|at| self.identities.contains(&(name.to_owned(), columns[*at].name.clone())))
+            .collect();
         if key.is_empty() {
-            key.extend((0..columns.len()).filter(|at| {
-                self.identities.contains(&(name.to_owned(), columns[*at].name.clone()))
-            }));
+            key.extend((0..columns.len()).filter(|at| columns[*at].is_key));
         }
         key
     }
