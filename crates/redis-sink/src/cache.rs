@@ -40,6 +40,14 @@ impl Cache for RedisCache {
         self.settings.has_template(name).then(|| self.settings.ids(name, fields)).transpose()
     }
 
+    fn templates(&self) -> String {
+        let entries = self.settings.templates.entries();
+        entries
+            .map(|(table, template)| format!("{table}={template}"))
+            .collect::<Vec<_>>()
+            .join("\n")
+    }
+
     async fn server_id(&mut self) -> Result<String> {
         // Without the `run_id`, every new connection may be to a server that has restored deleted keys.
         Ok(match server::run_id(self.connection.get().await?).await? {

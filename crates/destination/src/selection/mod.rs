@@ -201,6 +201,13 @@ impl Selection {
         self.lists_tables() || self.is_shaped
     }
 
+    /// Returns a text that changes with the lists of included and excluded tables.
+    pub fn table_lists(&self) -> String {
+        // Without any name, every pattern is unmatched.
+        let lists = [&self.tables.include, &self.tables.exclude];
+        lists.map(|list| list.unmatched(&[]).join(",")).join("\n")
+    }
+
     /// Returns the shaping rules as their setting has them, or `None` if there are none.
     pub fn shaping_rules(&self) -> Option<String> {
         self.is_shaped.then(|| self.shape.spec().to_setting())

@@ -6,8 +6,8 @@
 //!
 //! Deleting a key again is harmless, so the offset stays in the consumer group, and no task is
 //! fenced. The only other state is the *epoch*: the id of the server that has received all deletes,
-//! with a hash of the shaping rules. The worker stores it. If the epoch differs or is missing, all
-//! tables are swept.
+//! with a hash of the templates, the lists of tables and the shaping rules. The worker stores it. If
+//! the epoch differs or is missing, all tables are swept.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -358,10 +358,10 @@ impl<C: Cache> Invalidator<C> {
     /// keys that were deleted, and other rules may have skipped changes.
     async fn sweep_if_epoch_changed(&mut self) -> Result<()> {
         let mut epoch = self.cache.server_id().await?;
-        if let Some(rules) = self.selection.shaping_rules() {
-            epoch.push('/');
-            epoch.push_str(&base16ct::lower::encode_string(&Sha256::digest(rules.as_bytes())));
-        }
+        let shape = self.selection.shaping_rules().unwrap_or_default();
+        let rules = [self.cache.templates(), self.selection.table_lists(), shape].join("\0");
+        epoch.push('/');
+        epoch.push_str(&base16ct::lower::encode_string(&Sha256::digest(rules.as_bytes())));
         if self.epoch.as_ref() != Some(&epoch) {
             self.invalidate(Outdated { has_all_tables: true, ..Outdated::default() }).await?;
             // The sweep has left a stopped table's keys, so the next task must sweep again.

@@ -338,6 +338,11 @@ pub trait Cache: Clone + Send + Sync + 'static {
     /// The reason why the table has no valid template. It then stops alone.
     fn ids(&self, name: &str, fields: &[Field]) -> Result<Option<IdFormat>, String>;
 
+    /// Returns a text that changes with any table's template. All tables are then swept.
+    fn templates(&self) -> String {
+        String::new()
+    }
+
     /// Returns a text that changes when the server restarts, or another one takes its place.
     async fn server_id(&mut self) -> Result<String>;
 

@@ -50,6 +50,22 @@ async fn a_new_server_loses_its_keys_but_a_new_task_leaves_them() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn another_template_or_list_of_tables_deletes_the_keys() {
+    let mut pipeline = cache(&["row:1"]).await;
+    pipeline.store.model = Model::Keys("row:{id}");
+    pipeline.task = None;
+    pipeline.idle().await;
+    assert!(pipeline.ids().is_empty());
+
+    pipeline.plant(&["row:1"]);
+    let lists = Config::default().with("table.exclude.list", "s.other");
+    pipeline.selection = Selection::read(&lists).unwrap();
+    pipeline.task = None;
+    pipeline.idle().await;
+    assert!(pipeline.ids().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
 async fn other_rules_delete_the_keys_once() {
     let mut pipeline = cache(&["t:1"]).await;
     let rules = Config::default().with("shape", r#"{"s.t":{"name":"s.copy"}}"#);

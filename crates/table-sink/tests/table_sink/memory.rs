@@ -223,6 +223,10 @@ impl Cache for Memory {
         Ok(Some(self.locate(name, fields)?.ids))
     }
 
+    fn templates(&self) -> String {
+        format!("{:?}", self.model)
+    }
+
     async fn server_id(&mut self) -> Result<String> {
         Ok(self.server().restarts.to_string())
     }
