@@ -289,7 +289,7 @@ class Commands(CutoverTest):
         settings = ["table.isolation.enabled=true", "audit.enabled=true", "audit.interval.ms=1000"]
         settings.append("audit.busy.percent=100")
         self.replicate(source, target, " --sink-set ".join(["--until-caught-up", *settings]))
-        [sink] = [name for name in self.server.rest("GET", "/connectors") if name != source.name]
+        sink = f"{source.name}-sink"
         target.run(CHECK.format("e"))
         source.run("INSERT INTO e VALUES (3, 300)")
 
