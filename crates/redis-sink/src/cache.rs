@@ -18,6 +18,7 @@ const KEYS_PER_DELETE: usize = 1000;
 #[derive(Clone)]
 pub(crate) struct RedisCache {
     settings: Arc<RedisSettings>,
+    /// Opens at its first use and never reconnects. A clone opens its own connection.
     connection: LazyConnection,
     /// Stands for a `run_id` that the user may not read. It must not outlive `connection`, so clone
     /// the cache only before its first use.
@@ -48,6 +49,7 @@ impl Cache for RedisCache {
             .join("\n")
     }
 
+    /// The table sink's `Invalidator` deletes the keys of all tables when this id changes.
     async fn server_id(&mut self) -> Result<String> {
         // Without the `run_id`, every new connection may be to a server that has restored deleted keys.
         Ok(match server::run_id(self.connection.get().await?).await? {

@@ -12,7 +12,9 @@ use crate::index::{Identity, Runs};
 
 /// An index of the columns that every change so far has had. It is rebuilt when they become fewer.
 pub(super) struct PartialIndex {
+    /// The indexed columns, whose values are hashed.
     pub(super) identity: Identity,
+    /// Maps each hash to the packed locations of its rows, which may have been deleted since.
     pub(super) runs: Runs,
 }
 
@@ -23,6 +25,7 @@ impl Contents {
         let wanted = known.hash_row(partial);
         let mut found: Option<Row> = None;
         for (file, positions) in self.candidates(partial)? {
+            // The output is the data file that is being written. It is readable only once closed.
             if self.is_output(file) {
                 self.close_output()?;
             }
@@ -42,6 +45,7 @@ impl Contents {
 
     /// Returns, by file, the live rows that equal `partial` in the indexed columns.
     fn candidates(&mut self, partial: &[Value]) -> Result<BTreeMap<u32, RoaringBitmap>> {
+        // Each written row is added to the partial index too, but is found only after a flush.
         self.flush_indexes()?;
         let previous = self.partial_index.take();
         let mut identity =

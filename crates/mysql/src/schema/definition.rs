@@ -294,6 +294,7 @@ impl Column {
             (K::Enum(own), K::Enum(labels)) | (K::Set(own), K::Set(labels)) => {
                 !has_labels || own.len() == labels.len()
             }
+            // Only a map with column names is trusted to tell a point from other geometries.
             (K::Geometry { .. }, K::Geometry { .. }) => {
                 mapped.name.is_none() || self.kind == from_map.kind
             }
@@ -456,8 +457,11 @@ impl Definition {
             let mut columns = known.iter().flat_map(|known| &known.columns);
             let own = columns.find(|own| is_same_name(&own.name, &from_map.name));
             let own = own.and_then(|own| own.confirmed_by_map(&from_map, mapped));
+            // A known column that fits keeps its details, but takes the map's spelling of its name.
             own.map_or(from_map.clone(), |own| Column { name: from_map.name, ..own })
         };
+        // The caller restores the ids and the column history from `known`, with `adopt`.
+        // That does not restore `has_prefix_key` or `is_untraced`, which stay false.
         let mut definition = Self { columns: from_map.map(column).collect(), ..Self::default() };
         definition.row_end = known
             .and_then(|known| known.row_end.clone())

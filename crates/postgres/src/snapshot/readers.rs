@@ -4,6 +4,9 @@
 //! One connection finds the key at which each chunk ends. Each other connection copies one chunk at
 //! a time into a bounded queue. Because chunks are delivered in key order, a table's progress can
 //! be stored as a single key. A table in page order has ranges of pages as its chunks.
+//!
+//! A large table may first be *offered* to the sinks in this process for a *direct copy*, which
+//! bypasses the trail. If the offer does not end in a copy, the table is read through the trail.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -126,7 +129,8 @@ pub(super) fn spawn(
     };
     let work = Background::spawn(async move {
         if let Err(error) = planner.read_tables(tables).await {
-            // The error restarts the task, which would discard a table that is nearly copied.
+            // Wait for the open offers first: the error restarts the task, which would discard a
+            // table that is nearly copied. The next run reads the declined tables.
             planner.offered.settle(0).await;
             let _ = planner.pieces.send(Err(error)).await;
         }
@@ -339,7 +343,8 @@ impl Planner {
 
         let condition = self.open(target).await?;
         let columns = self.catalog.column_types(target).await?;
-        // A sink takes an offer as proof that its empty table is not the source's own.
+        // Only a table with rows is offered. A sink whose table is empty then knows that it is not
+        // about to write to the source table itself.
         let has_rows = self.catalog.has_rows(target, &condition).await?;
         self.catalog.end().await?;
 
@@ -378,6 +383,7 @@ impl Planner {
     ) {
         self.begin(target, layout, false).await;
         // The last chunk must have the row that gets the mark, and any range of pages can be empty.
+        // So a table with an end mark is read as one chunk: `ranges(0)` selects the whole table.
         let mut ranges = pages::ranges(if end == SnapshotMark::True { size.pages } else { 0 });
         while let Some(range) = ranges.next() {
             let rows = self.start_reader(target, layout, range).await;

@@ -33,6 +33,8 @@ pub(crate) async fn order(
     settings: &Settings,
     order: &OperatorAction,
 ) -> Result<Option<Outcome>, ConnectorError> {
+    // Requests are rejected until the offset points to stored table state, because a first start
+    // skips them. An unreadable offset counts as none.
     let stored = order.offset.as_ref().and_then(|offset| StoredOffset::read(offset).ok());
     match plan_action(settings, order, stored.is_some_and(|stored| stored.tables.is_some()))? {
         Plan::Done(outcome) => Ok(outcome),
@@ -80,6 +82,7 @@ async fn resolve(
             name,
             ancestors: inventory.ancestors(table),
             is_partitioned,
+            // The trial query selects no columns, so these two fields do not matter.
             column_list: None,
             has_generated: false,
         };
@@ -128,6 +131,8 @@ fn outputs_of<'a>(inventory: &'a Inventory, name: &str) -> Result<Vec<&'a Table>
 
 /// Builds the JSON report that shows each table's snapshot progress and the pending snapshot
 /// requests, or the `baseline` report. It reads the state and signals topics.
+///
+/// A baseline is a complete snapshot that was read for new consumers of the trail.
 ///
 /// # Errors
 /// When the log cannot be read, or the state is incomplete.

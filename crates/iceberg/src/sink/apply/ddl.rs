@@ -52,6 +52,8 @@ impl Applier {
             }
         }
 
+        // Neither table has rows under its own name: one without columns is published under its
+        // parent's name, and a split one under the names of its partitions.
         let mut entries = self.lake.state.ledger.tables.values();
         if ddl.columns.is_empty()
             || entries.any(|entry| entry.is_split && entry.table_id == ddl.table_id)
@@ -61,6 +63,7 @@ impl Applier {
 
         let description = self.description_after(change, &ddl)?;
         if ddl.actions.contains(&SchemaAction::TableDropped) {
+            // If the table is displaced, its name and copy already belong to another table.
             // The rows of a rebuilt table stay visible until its replacement has been read.
             return if description.identity.is_rebuilt || ddl.is_displaced {
                 Ok(())
@@ -82,6 +85,7 @@ impl Applier {
             self.hold_until_checked(change)?;
         }
 
+        // This must precede `move_rows` and `admit`, which change the copy that has this name.
         self.set_aside_occupant(change, &ddl)?;
         let former_name = ddl.actions.iter().find_map(|action| match action {
             SchemaAction::TableRenamed { from } if !self.lake.shares_copy(from, change.table) => {
@@ -89,7 +93,10 @@ impl Applier {
             }
             _ => None,
         });
+        // `admit` alters the copy. It returns `None` if the copy is not open or has already
+        // committed this record, and nothing is then left to do.
         let Some(from) = former_name else { return self.admit(change, Some(&layout)).map(drop) };
+        // If the rows cannot be moved, the table needs a snapshot.
         if !self.move_rows(change, from, &ddl, &layout)? {
             self.admit(change, Some(&layout))?;
             self.note_unfilled(change)?;
@@ -129,6 +136,7 @@ impl Applier {
                 _ => None,
             };
             let Some(root) = root else { continue };
+            // Rows that were set aside for a rename still include the partition's, so discard them.
             // The same migration may rename the partitioned table.
             self.displaced.retain(|id, _| root.id.as_ref() != Some(id));
             let copies = self.lake.mirrors.iter().filter(|(name, Mirror { checkpoint, .. })| {

@@ -10,6 +10,8 @@ use crate::plan::shape::constraints::{ConstrainedColumn, ConstraintKind};
 // Each row has the kind, the constraint, its schema, table and column, and those of a parent.
 // `parse_row` explains the kinds. The four parts of this union select the NOT NULL columns, the declared
 // constraints, the inputs of generated columns, and the columns on which unique indexes depend.
+// The last part omits INCLUDE columns, which follow the first `indnkeyatts` entries of `indkey`.
+// An index with expressions keeps all its columns, because an expression may read an included one.
 const POSTGRES_CONSTRAINTS: &str = "\
     SELECT kind, name, n.nspname, c.relname, a.attname, pn.nspname, p.relname, pa.attname FROM (
         SELECT 'n' AS kind, attname AS name, attrelid AS own, attnum::int AS number, 0::oid AS parent, 0 AS referred
@@ -86,6 +88,7 @@ fn parse_row(row: Vec<String>) -> Option<ConstrainedColumn> {
         "g" => ConstraintKind::Generated,
         "c" => ConstraintKind::Check,
         "f" => ConstraintKind::ForeignKey,
+        // "u", or "x" for an exclusion constraint, which also rejects rows that conflict.
         _ => ConstraintKind::Unique,
     };
 
@@ -94,8 +97,10 @@ fn parse_row(row: Vec<String>) -> Option<ConstrainedColumn> {
     Some(ConstrainedColumn { kind, constraint, table, column, parent_table, parent_column })
 }
 
-/// Lists the constraints of a source whose connector reads its definitions. No copy gets its check
-/// constraints, and its descriptions do not show the inputs of computed columns.
+/// Lists the constraints in the definitions that a source's connector has read.
+///
+/// Check constraints are omitted, because no copy of such a source gets them. The inputs of
+/// computed columns are parsed from their expressions, because table descriptions lack them.
 pub(super) fn of_definitions(definitions: &Definitions) -> Vec<ConstrainedColumn> {
     let mut found = Vec::new();
 

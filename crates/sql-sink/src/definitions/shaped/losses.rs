@@ -5,7 +5,8 @@
 //! earlier, so it uses the rules as they are *written* in the configuration, and matches them by name.
 //!
 //! [`DefinitionCatalog::losses`] only predicts. Its conditions must agree with those of
-//! [`DefinitionCatalog::apply_shape`], which removes the parts.
+//! [`DefinitionCatalog::apply_shape`], which removes the parts. Both follow one rule: a copy gets
+//! no part that shows a hidden value, or that the shaped rows could violate.
 
 use highwater_cdc::rules::shape::{MaskSpec, RowCondition, ShapeSpec, TableShapeSpec};
 use highwater_connector::name_parts;
@@ -20,6 +21,7 @@ impl TableRules {
     /// Returns a table's bound rules, or else those that are written for its name or for `*`.
     pub(super) fn expected(table: &DefinedTable, selection: &Selection) -> Self {
         if let Some(Ok(shape)) = selection.shape_of(&table.name.to_string()) {
+            // The table's names are taken as the source spells them, not converted to lower case.
             let is_folded = false;
             return Self::of(table, &shape, is_folded);
         }
@@ -35,6 +37,7 @@ impl TableRules {
     fn add_written(&mut self, table: &DefinedTable, written: &TableShapeSpec) {
         // A table's own condition follows that of `*`, and replaces it.
         if let Some(Ok(condition)) = written.condition.as_deref().map(RowCondition::parse) {
+            // The tested columns are those that the condition reads. It hides the values that fail.
             self.tested = HiddenColumn::tested_by(&condition, table);
             let read = condition.columns();
             // The condition of `*` filters only the tables that have one of its columns.
@@ -77,6 +80,7 @@ fn written_values(written: &TableShapeSpec, column: &str) -> Option<CopiedValues
     Some(match written.mask.iter().find(|(name, _)| name.eq_ignore_ascii_case(column))?.1 {
         MaskSpec::Null => CopiedValues::Nulls,
         mask if mask.needs_key() => CopiedValues::Hashes,
+        // A constant or a short hash, which can make different values equal.
         _ => CopiedValues::Ambiguous,
     })
 }
@@ -84,6 +88,7 @@ fn written_values(written: &TableShapeSpec, column: &str) -> Option<CopiedValues
 impl DefinitionCatalog {
     /// Lists the defaults, types, indexes, checks and partitions of an unshaped catalog that a copy does not get.
     pub(in crate::definitions) fn losses(&self, selection: &Selection) -> Vec<Omission> {
+        // These domains, enums and function calls quote a value that the rules hide.
         let domains = self.quoting_domains(selection);
         let enums = self.quoting_enums(selection);
         let calls = self.quoting_calls(selection);
@@ -125,6 +130,8 @@ impl DefinitionCatalog {
             }
 
             for object in table.objects.iter().filter(|it| it.kind != ObjectKind::ForeignKey) {
+                // A check that reads masked columns but quotes no value is not lost: the copy gets
+                // it when it is promoted.
                 // The last argument matters only for a foreign key, as its parent's rules.
                 if !rules.can_keep(self.engine, object, &rules)
                     && !rules.can_check_masks(self.engine, object)

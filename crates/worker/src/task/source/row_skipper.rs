@@ -1,5 +1,8 @@
 //! Skips rows that cannot be delivered, if `errors.tolerance=all` is set or an operator has put the
 //! rows on the skip list.
+//!
+//! A *trail* is the single topic that has all of a source's changes. A *gap record* takes the place
+//! of a skipped row there.
 
 use std::sync::Arc;
 
@@ -130,7 +133,8 @@ impl RowSkipper {
         self.report_row(row, Stage::TaskPoll).await
     }
 
-    /// Skips a row that a transform or converter rejected.
+    /// Skips a row that a transform or converter rejected. The poll loop writes the gap record,
+    /// which it builds with `unconverted_gap`.
     ///
     /// `errors.tolerance` applies even if the source has its own error handling, because the worker
     /// runs the transforms and converters.
@@ -204,6 +208,7 @@ impl RowSkipper {
         mut error: ConnectorError,
         limit: RecordLimit,
     ) -> Result<Option<OutgoingRecord>, ConnectorError> {
+        // A side topic has the source's own data, such as a journal, which is never skipped.
         let is_side = self.topics.side.iter().any(|side| *side.name == *record.topic);
         let change = record.value.as_deref().filter(|_| !is_side).and_then(EncodedChange::parse);
         if change.is_none() && (is_side || !self.has_converters) {
@@ -235,6 +240,7 @@ impl RowSkipper {
             error.what += &note;
         }
 
+        // A trail is never compacted, so the cause of a gap is the size, never `WITHOUT_KEY`.
         let gap = match self.topics.routing {
             Routing::Trail(_) => {
                 let cause = (error.code, note.as_str());
