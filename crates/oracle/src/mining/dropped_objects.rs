@@ -64,7 +64,8 @@ impl DroppedObjects {
         let table = named_table(ddl);
         let is_captured = |table| filter.captures(table);
         if let Some(table) = &table {
-            // This statement explains why the dictionary shows the table as altered.
+            // This statement explains why the dictionary shows the table as altered, unless it
+            // precedes the range. The range's end is not checked.
             if self.unexplained.get(table).is_some_and(|range| *range.start() <= ddl.at.scn) {
                 self.unexplained.remove(table);
             }
@@ -96,13 +97,16 @@ impl DroppedObjects {
             let name = table.clone().filter(|_| concerns_captured);
             self.former_names.insert((ddl.object, ddl.at.scn), name);
         }
+        // Only a drop proves that an object was not captured. After a rename or an exchange of
+        // partitions, the object still exists and may pass to a captured table.
         if concerns_captured || class == DdlClass::Drop {
             *self.named.entry(ddl.object).or_default() |= concerns_captured;
         }
     }
 
     /// Returns the captured tables that the scanned statements do not rule out as the owner of a
-    /// redo row's dropped object.
+    /// redo row's dropped object. If there is none, the engine skips the row and reads no table
+    /// again. An empty set is not the proof that `is_foreign` gives.
     pub(super) fn suspects(&self, row: &RedoRow) -> BTreeSet<TableName> {
         // The object's name at the time of the row is the one before its next rename or drop.
         let mut names = self.former_names.range((row.object, row.at.scn)..=(row.object, Scn::MAX));

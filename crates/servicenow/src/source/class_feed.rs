@@ -8,6 +8,10 @@
 //! entry up to `audit_until` has caused its delete. A poll's *horizon* is the time up to which it
 //! is complete. Its *overlap* is the time before its position that it reads again.
 //!
+//! A class is *unaudited* if it is not known to have auditing turned on. A row can move to it
+//! without an entry, and so without a delete. One such class is stored, so that the warning
+//! survives a restart.
+//!
 //! The table's poller calls [`ClassFeed::step`] whenever the feed is due. A slow request continues
 //! in the background between steps. A `listing` is the settings that poll the base table, and
 //! `table` is always the captured table.
@@ -221,6 +225,8 @@ impl ClassFeed {
         // Most candidates were never in the table. Only an entry shows that one was.
         let once_in_table: BTreeSet<_> = entries.iter().map(|entry| &entry.row).collect();
         candidates.retain(|id, _| once_in_table.contains(id));
+        // A row has departed if its class is outside the table and a lookup no longer finds it
+        // there. A row of a hidden class is kept and causes a doubt. The first doubt stays.
         let Departures { ids: departed, doubt } =
             class_changes::departed(client, table, base, &candidates).await?;
         self.doubt = self.doubt.take().or(doubt);
@@ -289,6 +295,8 @@ fn in_other_classes(rows: &[Row], table: &Table) -> BTreeMap<String, String> {
     let listed = rows.iter().filter_map(|row| row.text("sys_id").zip(row.text(CLASS)));
     listed
         .filter(|(id, class)| {
+            // An ID that is not literal cannot be put into a query. `deleted_classes` has the
+            // table's own classes: itself and its configured child tables.
             is_literal(id) && table.deleted_classes.iter().all(|own| own != class)
         })
         .map(|(id, class)| (id.to_owned(), class.to_owned()))

@@ -20,16 +20,19 @@ pub(crate) fn column_type(
         (Form::Decimal, _) if column.precision.is_none() => (T::VariableDecimal, None),
         (Form::Date | Form::Timestamp, true) => (T::Text, Some(Rewrite::LocalIso)),
         (Form::ZonedTimestamp | Form::LocalTimestamp, is_iso) => {
+            // 0 is the minimum number of fractional digits: a fraction is neither padded nor cut.
             (if is_iso { T::Text } else { T::TimeText("ZonedTimestamp") }, Some(Rewrite::Iso(0)))
         }
         (Form::YearToMonth | Form::DayToSecond, true) => (T::Text, Some(Rewrite::IsoInterval)),
         (Form::YearToMonth | Form::DayToSecond, false) => (T::Float64, Some(Rewrite::Micros)),
         (Form::Xml, _) => (T::Text, None),
+        // `false` turns off Debezium's `legacy.decimal.handling.strategy`.
         _ => debezium::column_type(column, modes, false),
     }
 }
 
-/// The magnitude of an interval.
+/// The magnitude of an interval. `fraction` is the digits after the seconds' decimal point, without
+/// trailing zeros. It is empty for whole seconds.
 enum Interval<'a> {
     Months { years: u32, months: u32 },
     Seconds { whole: u64, fraction: &'a str },
@@ -52,12 +55,14 @@ impl<'a> Interval<'a> {
     }
 }
 
-/// Returns an interval's length in microseconds, as a floating-point number.
+/// Returns an interval's length in microseconds, as a floating-point number. `sign` is `-` or
+/// empty, and `unsigned` is the interval's text after it.
 pub(super) fn micros(sign: &str, unsigned: &str) -> Option<String> {
     let micros = match Interval::parse(unsigned)? {
         Interval::Months { years, months } => {
             (f64::from(years) * 12.0 + f64::from(months)) * MONTH_US
         }
+        // The `0` fills an empty fraction, and `e6` converts seconds to microseconds.
         Interval::Seconds { whole, fraction } => format!("{whole}.{fraction}0e6").parse().ok()?,
     };
     Some(format!("{sign}{micros:?}"))

@@ -6,6 +6,14 @@
 //! - It is proven to be a default, which replaces it.
 //! - It is not proven. The column is omitted, so that consumers keep their value. If they cannot, a
 //!   snapshot is requested.
+//!
+//! A column's `Doubt` is one of four kinds:
+//! - `Required`: NOT NULL with a default. Every stored NULL shows the same value.
+//! - `RequiredLater`: NOT NULL without a default, so probably nullable when the row changed.
+//! - `EachRow`: nullable, and each row may show either NULL or the default.
+//! - `Unguarded`: nullable with a default, in a table without a guard. All rows behave alike.
+//!
+//! The *guard* is a hidden column, in which Oracle marks the added columns that a row has stored.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -73,6 +81,8 @@ impl ChangeNulls<'_> {
         let guard = self.table.guard_in(before);
         // The row from before the transaction may show a value that has been cleared since.
         let knows_all_cleared = self.transaction.knows_all_cleared;
+        // True if a query is sure to find this row: the change has a ROWID, or is the only one of
+        // its transaction.
         let is_identified = self.is_identified();
 
         let mut values = Values::new();
@@ -207,6 +217,7 @@ impl ChangeNulls<'_> {
     fn check_key_order(&mut self, column: &str, set: &Columns<'_>) {
         let sets_key = set.iter().any(|(name, _)| self.is_key(name));
         if self.is_key(column) && sets_key && self.transaction.has_several_changes {
+            // Setting `stale_cause` is the request. `request_snapshot` sets it to another reason.
             self.stale_cause = Some(format!(
                 "keys have changed at SCN {}, and the redo lacks the default of key column {column}",
                 self.transaction.commit

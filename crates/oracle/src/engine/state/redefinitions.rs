@@ -19,9 +19,11 @@ pub(in crate::engine) struct Redefinitions {
 
 #[derive(Debug)]
 pub(in crate::engine) struct Suspect {
-    /// An SCN after the lookup that showed the other object.
+    /// The SCN of the first lookup that showed the other object. A lookup's SCN is read after
+    /// its query, so every statement that the lookup reflects precedes it.
     due: Scn,
-    /// False if the connector has started over since the table's version was stored.
+    /// Whether consumers may have rows of the old object, which are now stale. False if the
+    /// connector has started over since the table's version was stored.
     pub(in crate::engine) has_consumers: bool,
 }
 
@@ -48,6 +50,8 @@ impl Redefinitions {
             return;
         }
 
+        // `Unknown` means a start without an offset. The first lookup after it finds objects that
+        // were replaced before this run delivered any row.
         let has_consumers = earlier.is_some() || skipped != Skipped::Unknown;
         for table in tables {
             self.suspects.entry(table.clone()).or_insert(Suspect { due: lookup, has_consumers });

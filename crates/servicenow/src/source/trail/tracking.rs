@@ -63,10 +63,13 @@ impl Trail {
         for name in self.tables.keys() {
             // Damaged tracking is discarded. `follow_base` then lists the table's IDs again.
             let stored = self.tracking(name).filter(|tracking| self.is_intact(name, tracking));
+            // A limit of 0 ends the tracking. A raised limit restarts a listing that had stopped.
             let tracking = stored.cloned().and_then(|tracking| tracking.with_limit(limit));
             self.context.state.change_table(name, |state| state.tracking = tracking);
         }
 
+        // The state has both tables and blocks, and only a block has an owner. Remove the blocks
+        // of tables that are no longer tracked: an edit with `None` deletes its block.
         let mut unused_blocks: Vec<_> = self.context.state.tables().keys().cloned().collect();
         unused_blocks.retain(|entry| {
             id_set::owner(entry).is_some_and(|table| self.tracking(&qualified(table)).is_none())

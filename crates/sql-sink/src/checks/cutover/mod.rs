@@ -150,11 +150,17 @@ impl CutoverTarget for SqlCutover<'_> {
         ))
     }
 
+    /// Creates the deferred definitions, and returns those that the target still lacks. It runs
+    /// while the sink writes, and again after its stop for those that would act on its writes.
+    ///
+    /// Access is copied after the definitions, because the sink's user may lose the right to alter
+    /// the tables. The materialized views are refreshed last, under their final owners.
     async fn create_definitions(
         &self,
         pipeline: &Pipeline,
         is_sink_stopped: bool,
     ) -> Result<Vec<Rejected>, CommandError> {
+        // The sink of a way back adopts the old database's tables, whose sequences were set ahead.
         if is_sink_stopped && is_set(&pipeline.sink.config, ADOPTION, "true") {
             Box::pin(self.rewind_counters(pipeline)).await?;
         }
@@ -174,6 +180,8 @@ impl CutoverTarget for SqlCutover<'_> {
             }
         };
 
+        // The flag of `Rejected::new` is `is_essential`. An essential object prevents the cut-over
+        // unless the operator accepts it. The others do so only in strict mode.
         let mut rejected = Vec::new();
         let mut left_out = Vec::new();
         for Omission { reason, kind, name, .. } in omissions {
@@ -232,7 +240,8 @@ impl CutoverTarget for SqlCutover<'_> {
         let mut all =
             [definitions, self.access_differences(pipeline, is_sink_stopped).await?].concat();
 
-        // On the way back, the target is read-only for the operator's sessions.
+        // On the way back, the target is read-only for the operator's sessions. The operator runs
+        // the fixes of the blocking differences as one script, so only the first needs the `SET`.
         if self.target.part("options").contains(READ_WRITE_OPTION)
             && let Some(first) =
                 all.iter_mut().find(|it| !it.sql.is_empty() && self.log.refuses(it))
@@ -242,6 +251,8 @@ impl CutoverTarget for SqlCutover<'_> {
         Ok(all)
     }
 
+    /// Copies what the trail lacks, such as unlogged tables and sequences, and checks the
+    /// constraints. Adds the sink's rules to `options`. Updates `marker`, but does not store it.
     async fn complete(
         &mut self,
         pipeline: &Pipeline,
@@ -251,10 +262,14 @@ impl CutoverTarget for SqlCutover<'_> {
     ) -> Result<(), CommandError> {
         configure_comparison(&pipeline.sink, options);
         let captured = self.captured(pipeline, all, options).await?;
+        // A final marker means that an earlier run has stopped the sink for good. Applications may
+        // use the target by now, so the rows of its extensions must not be replaced.
         if !marker.is_final() {
             Box::pin(self.refuse_slow_rebuilds(pipeline)).await?;
 
             let endpoints = [&self.source, &self.target];
+            // `true` says that the applications are about to move. `settle` fails if a remaining
+            // difference prevents the cut-over.
             let copy = extension_rows::copy(endpoints, pipeline, &self.narrowing, true);
             self.log.settle(&Box::pin(copy).await?)?;
         }

@@ -104,6 +104,11 @@ fn columns() -> String {
 }
 
 /// Returns the subquery for the indexes and constraints of the table `c`, except its primary key.
+///
+/// `definition` is both compared and executed, as the end of `CREATE INDEX` or `ADD CONSTRAINT`.
+/// For an index, `whole` is the full statement and `before` is the table's name in it, so the text
+/// starts at `USING`. Only a B-tree or hash index without expressions or a predicate has `columns`.
+/// The NULLs fill the fields of foreign keys. A constraint's own index is listed as the constraint.
 fn objects() -> String {
     let indexed = column_names("c.oid", "(indkey::int2[])[0:indnkeyatts - 1]");
     let own = column_names("c.oid", "conkey");
@@ -130,6 +135,12 @@ fn objects() -> String {
     )
 }
 
+/// Reads the named tables with their columns, indexes, constraints and partitions. Omits a table
+/// that does not exist.
+///
+/// `is_simple` means that the table is neither partitioned nor a partition, and that its change
+/// records have the primary key as their key. Without a primary key it is false, or NULL, which
+/// is decoded as false.
 pub(super) async fn tables(
     reader: &mut CatalogSession<'_>,
     names: &BTreeSet<TableName>,
@@ -160,6 +171,11 @@ pub(super) async fn tables(
     query_json(reader, &query).await
 }
 
+/// Reads the objects that a table's definition may need: schemas, extensions, types, functions,
+/// collations and sequences. `sql` creates the object.
+///
+/// `references` has the texts by which other definitions mention the object, not the objects that
+/// it uses. A `btree_*` extension is never named, so its text is the index method, as `USING gist`.
 pub(super) async fn prerequisites(reader: &mut CatalogSession<'_>) -> Result<Vec<Prerequisite>> {
     let [types, functions, collations, sequences] =
         ["pg_type", "pg_proc", "pg_collation", "pg_class"].map(is_standalone);
@@ -216,6 +232,8 @@ pub(super) async fn prerequisites(reader: &mut CatalogSession<'_>) -> Result<Vec
     query_json(reader, &query).await
 }
 
+/// Reads the objects that are not part of a table's definition, such as views and triggers. Their
+/// `definition` is not executed, and may be a fragment: `pg_dump` supplies the statements.
 pub(super) async fn others(reader: &mut CatalogSession<'_>) -> Result<Vec<OtherObject>> {
     let [relations, functions] = ["pg_class", "pg_proc"].map(is_standalone);
     let table = "json_build_object('schema', nspname, 'table', relname)";

@@ -40,6 +40,8 @@ pub(super) async fn link_prepared_table(
     }
 
     let earlier = changed.as_ref().unwrap_or(shape).modified(|it| it.table.clone_from(&name));
+    // A table with rows is not linked, because a guessed rename or drop could destroy values.
+    // Its columns are then matched by name.
     if session.has_rows(&table).await? {
         if !session.has_written(&earlier).await? {
             check_filled_table(&earlier, shape)?;
@@ -50,8 +52,11 @@ pub(super) async fn link_prepared_table(
     let mut mapping = TableMapping::new(id, &earlier);
     match_existing_columns(session, &earlier, identity, &table, &mut mapping);
     mapping.is_prepared = true;
+    // A prepared column that the source table no longer has counts as dropped.
     mapping.drops_inherited = true;
 
+    // Record the defaults of renamed columns under their new names. They would otherwise count as
+    // the user's own, and no longer follow the source.
     session.schema_store().carry_defaults(&name, &renames(&earlier, shape)).await?;
     mappings.store(session, &mapping).await?;
     Ok(Some(mapping))
@@ -62,6 +67,8 @@ fn may_be_prepared(settings: &Settings, request: PlacementRequest<'_>) -> bool {
     let is_partition = identity.root.is_some();
     let is_described = shape.is_complete && !shape.columns.is_empty() && !identity.is_dropped;
 
+    // Tables are prepared only with `schema.copy` on and within one engine. They are altered only
+    // with `schema.evolution=follow` and a trail topic.
     may_prepare_tables(settings)
         && follows_tables(settings, identity)
         && settings.is_exact_copy()
