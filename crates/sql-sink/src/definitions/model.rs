@@ -73,7 +73,7 @@ pub(super) struct DefinedTable {
     pub(super) key: Vec<String>,
     /// The name of a PostgreSQL table's primary key.
     pub(super) key_name: String,
-    /// The primary key's line in MySQL's `SHOW CREATE TABLE`.
+    /// The primary key's definition, such as its line in MySQL's `SHOW CREATE TABLE`.
     pub(super) key_clause: String,
     /// Whether the table is not partitioned and the key of its change records is its primary key.
     pub(super) is_simple: bool,
