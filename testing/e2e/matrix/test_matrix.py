@@ -1,10 +1,17 @@
 """Runs the cells, and shows that a damaged destination fails its cell."""
 
 # suite: part=matrix/selection only=.Selection. system timeout=3600 packages=pymssql==2.4.8
-# suite: part=matrix/all skip=.Selection. full timeout=14400 packages=pymssql==2.4.8
+# suite: part=matrix/postgres only=.Cells.test_postgres full alone timeout=7200
+# suite: part=matrix/mariadb only=.Cells.test_mariadb full alone timeout=7200
+# suite: part=matrix/mysql only=.Cells.test_mysql full alone timeout=7200
+# suite: part=matrix/oracle only=.Cells.test_oracle full alone timeout=7200
+# suite: part=matrix/sqlserver only=.Cells.test_sqlserver full alone timeout=7200 packages=pymssql==2.4.8
+# suite: part=matrix/servicenow only=.Cells.test_servicenow full alone timeout=7200
+# suite: part=matrix/damage full
 
 import unittest
 from contextlib import ExitStack
+from functools import partialmethod
 
 from testing.e2e.matrix import runner
 from testing.e2e.matrix.cells import all_cells, ci_cells
@@ -29,8 +36,15 @@ class Selection(unittest.TestCase):
 
 
 class Cells(unittest.TestCase):
-    def test_no_cell_fails(self):
-        assert_none_failed(runner.run(all_cells(), jobs=3))
+    """Each source has a test and a part, so that a resumed run repeats only one source."""
+
+    def run_source(self, source):
+        cells = [cell for cell in all_cells() if cell.source == source]
+        assert_none_failed(runner.run(cells, file=runner.RESULTS.with_stem(f"matrix-{source}"), jobs=3))
+
+
+for each in SOURCES:
+    setattr(Cells, f"test_{each.name}", partialmethod(Cells.run_source, each.name))
 
 
 class Damage(unittest.TestCase):
