@@ -7,6 +7,7 @@
 
 import tempfile
 import unittest
+from contextlib import suppress
 from pathlib import Path
 
 from testing.support import mysql, postgres, processes
@@ -33,10 +34,15 @@ class Copies:
         def rows():
             return [self.database.run(query, name) for name in ("old", "new")]
 
+        def is_equal():
+            # The sink may not have created the table yet.
+            with suppress(RuntimeError):
+                return len(set(rows())) == 1
+
         def details():
             return f"{rows()}\n{processes.tail_of(self.server.log)}"
 
-        wait_until("the copy is equal", lambda: len(set(rows())) == 1, every=0.5, details=details)
+        wait_until("the copy is equal", is_equal, every=0.5, details=details)
 
 
 class Postgres(Copies, unittest.TestCase):
