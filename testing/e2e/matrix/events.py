@@ -306,7 +306,7 @@ EVENTS = (
         "unchanged-long-value",
         "An update leaves a long value unchanged",
         keep_long_value,
-        causes=("REPLICA IDENTITY", INCOMPLETE, UNREVIEWED),
+        causes=("REPLICA IDENTITY", "without its unchanged values", INCOMPLETE, UNREVIEWED),
         hardest_source="postgres",
     ),
     Event("cancelled-snapshot", "A snapshot is cancelled", cancel_snapshots, causes=("stale", INCOMPLETE)),
