@@ -195,8 +195,20 @@ fn double(number: f64, out: &mut String) {
     let _ = match (number.fract() == 0.0, size != 0.0 && size < 1e-15) {
         (true, _) if size < 1e15 => write!(out, "{number:.1}"),
         (true, _) | (_, true) => write!(out, "{number:e}"),
-        _ => write!(out, "{number}"),
+        _ => out.write_str(&shortest_with_tie_to_even(number)),
     };
+}
+
+/// Returns the shortest decimal text that reads back as `number`.
+///
+/// A number such as 765294306500695.25 lies halfway between two such texts. The server then ends with the
+/// even digit. Rust does so only if it is given the number of decimal places.
+fn shortest_with_tie_to_even(number: f64) -> String {
+    let shortest = number.to_string();
+    let places = shortest.split_once('.').map_or(0, |(_, fraction)| fraction.len());
+    let nearest = format!("{number:.places$}");
+    // Below a power of two, doubles are closer together, so the nearest text can belong to another one.
+    if nearest.parse() == Ok(number) { nearest } else { shortest }
 }
 
 fn write_node(node: &Node<'_>, stored: usize, out: &mut String) -> Parsed<()> {
@@ -291,4 +303,27 @@ fn member_name(path: &str) -> Option<(String, &str)> {
     }
     let mut strings = serde_json::Deserializer::from_str(path).into_iter::<String>();
     Some((strings.next()?.ok()?, path.get(strings.byte_offset()..)?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn spelling(text: &str) -> String {
+        let mut out = String::new();
+        double(text.parse().unwrap(), &mut out);
+        out
+    }
+
+    #[test]
+    fn a_double_halfway_between_two_spellings_ends_with_the_even_digit() {
+        assert_eq!(spelling("765294306500695.25"), "765294306500695.2");
+        assert_eq!(spelling("-765294306500695.25"), "-765294306500695.2");
+        assert_eq!(spelling("765294306500695.75"), "765294306500695.8");
+    }
+
+    #[test]
+    fn a_power_of_two_is_not_spelled_as_its_neighbour() {
+        assert_eq!(spelling("0.000000059604644775390625"), "0.00000005960464477539063");
+    }
 }

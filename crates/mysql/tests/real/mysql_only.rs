@@ -53,7 +53,8 @@ fn document(random: &mut StdRng, depth: u32) -> String {
 #[ignore = "needs MySQL"]
 async fn json_and_vectors_have_one_spelling() {
     let (random, count) = (&mut random(), highwater_testkit::cases(300));
-    let edges = "1e15, 1e14, 123456789012345678e0, 1234567890123456.5e0, 1e-15, 1.2345678901234567e-15, 1e-16, -0e0, 100e0";
+    let edges = "1e15, 1e14, 123456789012345678e0, 1234567890123456.5e0, 1e-15, 1.2345678901234567e-15, 1e-16, -0e0, 100e0, \
+                 765294306500695.25e0, 765294306500695.75e0, POW(2, -24), POW(2, -25), POW(2, -44)";
     let documents =
         (0..count).map(|_| format!("JSON_EXTRACT(JSON_ARRAY({}), '$[0]')", document(random, 3)));
     let mut cases = vec![Case(
