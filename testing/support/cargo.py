@@ -104,6 +104,13 @@ def built(*names: str) -> str:
     return build_programs(*names)
 
 
+@cache
+def build_release() -> str:
+    """Builds the optimised `highwater`, as the benchmarks do, and returns the program's folder."""
+    subprocess.run(["cargo", "build", "--release", "--locked", "--package=highwater"], cwd=REPOSITORY, check=True)
+    return os.path.join(metadata()["target_directory"], "release")
+
+
 def build_smaller(name: str, *features: str) -> str:
     """Builds `highwater` with only these optional features in `target/NAME`, and returns the program's folder."""
     # The tests share the libraries. The program gets its own folder, so that it never replaces the complete one.

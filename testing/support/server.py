@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any, Protocol
 
 from testing.support import processes
-from testing.support.cargo import built
+from testing.support.cargo import build_release, built
 from testing.support.kafka import Embedded
 from testing.support.rest import RestClient
 from testing.support.rest import RestError as RestError
@@ -17,7 +17,8 @@ from testing.support.waiting import TIMEOUT, wait_until
 
 def build() -> str:
     """Returns the path of the highwater binary, relative to the current folder because the demos print it."""
-    return os.path.relpath(os.path.join(built("highwater"), "highwater"))
+    folder = build_release() if os.environ.get("HW_RELEASE") == "1" else built("highwater")
+    return os.path.relpath(os.path.join(folder, "highwater"))
 
 
 class Log(Protocol):

@@ -1,12 +1,12 @@
 """Runs the cells, and shows that a damaged destination fails its cell."""
 
 # suite: part=matrix/selection only=.Selection. system timeout=3600 packages=pymssql==2.4.8
-# suite: part=matrix/postgres only=.Cells.test_postgres full alone timeout=7200
-# suite: part=matrix/mariadb only=.Cells.test_mariadb full alone timeout=7200
-# suite: part=matrix/mysql only=.Cells.test_mysql full alone timeout=7200
-# suite: part=matrix/oracle only=.Cells.test_oracle full alone timeout=7200
-# suite: part=matrix/sqlserver only=.Cells.test_sqlserver full alone timeout=7200 packages=pymssql==2.4.8
-# suite: part=matrix/servicenow only=.Cells.test_servicenow full alone timeout=7200
+# suite: part=matrix/postgres only=.Cells.test_postgres full alone env=HW_RELEASE=1 timeout=7200
+# suite: part=matrix/mariadb only=.Cells.test_mariadb full alone env=HW_RELEASE=1 timeout=7200
+# suite: part=matrix/mysql only=.Cells.test_mysql full alone env=HW_RELEASE=1 timeout=7200
+# suite: part=matrix/oracle only=.Cells.test_oracle full alone env=HW_RELEASE=1 timeout=7200
+# suite: part=matrix/sqlserver only=.Cells.test_sqlserver full alone env=HW_RELEASE=1 timeout=7200 packages=pymssql==2.4.8
+# suite: part=matrix/servicenow only=.Cells.test_servicenow full alone env=HW_RELEASE=1 timeout=7200
 # suite: part=matrix/damage full
 
 import unittest
@@ -22,6 +22,9 @@ from testing.e2e.matrix.judge import Judge
 from testing.e2e.matrix.pipeline import Pipeline
 from testing.e2e.matrix.rules import HIDDEN, RULES
 from testing.e2e.matrix.sources import SOURCES
+
+# With the release build, this many pipelines fill two cores. Each needs about 1.3 GB of memory.
+JOBS = 6
 
 
 def assert_none_failed(results):
@@ -40,7 +43,8 @@ class Cells(unittest.TestCase):
 
     def run_source(self, source):
         cells = [cell for cell in all_cells() if cell.source == source]
-        assert_none_failed(runner.run(cells, file=runner.RESULTS.with_stem(f"matrix-{source}"), jobs=3))
+        file = runner.RESULTS.with_stem(f"matrix-{source}")
+        assert_none_failed(runner.run(cells, file=file, jobs=JOBS))
 
 
 for each in SOURCES:
