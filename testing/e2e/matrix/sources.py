@@ -74,8 +74,9 @@ SOURCES = (
             "drop-column",
             "drop-hidden-column",
         ),
-        # A change that is mined after later DDL lacks a default that only the dictionary has.
-        causes_after_ddl=("without its unchanged values",),
+        # A change that is mined after later DDL lacks a default that only the dictionary has. A filter cannot
+        # insert such a row.
+        causes_after_ddl=("without its unchanged values", "a row that may have started to match"),
         has_own_clock=True,
         refusals={"kafka": "debezium", "kafka-events": "debezium"},
     ),
