@@ -140,7 +140,16 @@ def due(rule: Rule, change: Change, is_optional: bool) -> Due | None:
         return None
     operation = "d" if change.after is None else "c" if change.before is None else "u"
     unchanged = frozenset(name for name, _ in (before or {}).items() & (after or {}).items())
+    # Also a row that enters the filter can lack a default that Oracle has only in its dictionary.
+    unchanged |= unchanged_defaults(change) & (after or {}).keys()
     return Due(RowEvent(rule.target_name(change.table), str(change.key), operation, after), unchanged, is_optional)
+
+
+def unchanged_defaults(change: Change) -> frozenset[str]:
+    """Returns the names of the columns that have their default before and after an update."""
+    before, after = change.before or {}, change.after or {}
+    defaulted = (it for it in change.columns if it.default is not None)
+    return frozenset(it.name for it in defaulted if before.get(it.id) == after.get(it.id) == it.default)
 
 
 def polled_dues(

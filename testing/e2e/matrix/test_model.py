@@ -171,6 +171,16 @@ class Events(unittest.TestCase):
             found = replace(update, after=update.after | {name: UNCHANGED})
             self.assertEqual(bool(compare.event_faults(self.due[:1], [found])), is_wrong)
 
+    def test_a_row_that_enters_a_filter_may_omit_only_an_unchanged_default(self):
+        tables = filled(WHERE).model
+        tables.define(model.AddColumn(WHERE.items, column("state", default="new")))
+        tables.write(Write(WHERE.items, 5, {"region": "eu"}))
+        entered = compare.due(WHERE, tables.changes[-1], False)
+
+        for name, is_wrong in ("state", False), ("code", True):
+            found = replace(entered.event, after=entered.event.after | {name: UNCHANGED})
+            self.assertEqual(bool(compare.event_faults([entered], [found])), is_wrong)
+
 
 class PolledEvents(unittest.TestCase):
     def setUp(self):
