@@ -131,7 +131,9 @@ class PipelineRun:
             return None
 
         loses_changes = event.loses_changes or event.name in self.source.loses_changes_in
-        causes = event.causes + (self.source.causes_after_ddl if event.name in self.source.loses_changes_in else ())
+        causes = event.causes + self.source.causes
+        if event.name in self.source.loses_changes_in:
+            causes += self.source.causes_after_ddl
         judge = Judge(pipeline, causes, loses_changes, self.timeout)
         try:
             if is_new and event is not FIRST_COPY:
@@ -171,7 +173,7 @@ class PipelineRun:
 
     def fill(self, pipeline: Pipeline) -> None:
         """Fills the new destinations. A fault that lasts is reported by the next event."""
-        judge = Judge(pipeline, (), False, self.timeout)
+        judge = Judge(pipeline, self.source.causes, False, self.timeout)
         pipeline.apply()
         pipeline.write_all_tables()
         judge.conclude()

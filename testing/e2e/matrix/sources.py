@@ -18,6 +18,8 @@ class Source:
     lacks: Mapping[str, str] = field(default_factory=dict)
     # The code of the warning that names the cascades that the source does not log.
     cascade_limit: str = ""
+    # Words of the concerns that the source justifies in every event.
+    causes: tuple[str, ...] = ()
     # The events whose DDL can make earlier changes undecodable. The source then reports a gap.
     loses_changes_in: tuple[str, ...] = ()
     # Words of further concerns that those events justify.
@@ -97,6 +99,8 @@ SOURCES = (
             "gap": "there is no log to lose",
             "cascade": "the simulator does not cascade deletes",
         },
+        # `sys_id` is text, so a cache's key such as `items:7:lock` could be a row's.
+        causes=("more colons than the template",),
         refusals={"kafka": "debezium", "kafka-events": "debezium"},
     ),
 )
