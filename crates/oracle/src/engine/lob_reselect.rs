@@ -84,13 +84,7 @@ impl<O: RecordOutput> Engine<O> {
 
     /// Warns, once for each table, that a change wrote a large object whose value it lacks.
     fn warn_of_edit(&mut self, change: &Change) -> Result<(), Stopped> {
-        for lob in change.lobs.iter().filter(|lob| lob.value == LobValue::Unavailable) {
-            let version = self.schema.layouts.numbered(&change.table, change.table_version)?;
-            if version.column(&lob.column).is_none()
-                || self.schema.layouts.withholds(version, &lob.column)
-            {
-                continue;
-            }
+        if self.reselector.lacks_written_lob(&self.schema.layouts, change)? {
             let warning = format!(
                 "the redo has only part of an edited large object of {}, so consumers keep its old \
                  value; set cdc.lob.mode=reselect, and request a snapshot of the table, {DISCARDS}",
@@ -120,6 +114,31 @@ pub(super) struct Reselector {
 impl Reselector {
     pub(super) const fn new(settings: Arc<EngineSettings>) -> Self {
         Self { settings, omits_unchanged_lobs: false }
+    }
+
+    /// Returns true if a change may have written a delivered large object, and lacks its value.
+    pub(super) fn lacks_written_lob(
+        &self,
+        layouts: &Layouts,
+        change: &Change,
+    ) -> Result<bool, Stopped> {
+        let version = layouts.numbered(&change.table, change.table_version)?;
+        let mut lost = version.columns.iter().filter(|column| self.loses(change, column));
+        Ok(lost.any(|column| !layouts.withholds(version, &column.name)))
+    }
+
+    fn loses(&self, change: &Change, column: &ColumnLayout) -> bool {
+        if let Some(lob) = change.lobs.iter().find(|lob| lob.column == column.name) {
+            return lob.value == LobValue::Unavailable;
+        }
+        if Form::of(column) != Form::Xml {
+            return false;
+        }
+
+        // A document that is written only through its hidden column is not delivered.
+        let Some((_, after)) = images(change, self.settings.output.quoting) else { return false };
+        let is_set_by_name = after.iter().any(|(name, _)| *name == column.name);
+        !is_set_by_name && may_write(change, &after, column)
     }
 
     /// Returns the query for the large objects that a change lacks, if it needs one.

@@ -84,3 +84,27 @@ fn expired_undo_loses_an_xml_document_under_any_of_its_names() {
         assert_eq!(result, Ok(is_complete), "{}", change.sql);
     }
 }
+
+#[test]
+fn a_change_lacks_an_xml_document_that_it_writes_only_through_a_hidden_column() {
+    let layouts =
+        layouts_with(ColumnLayout { type_name: "XMLTYPE".to_owned(), ..sample::column("DOC") });
+    let in_pieces = |column: &str, value: LobValue| {
+        let mut change = update(SAME_KEY);
+        change.lobs.push(LobColumn { column: column.to_owned(), value, last: change.at });
+        change
+    };
+    let document = || LobValue::Text("<a/>".to_owned());
+
+    for (change, is_lacking) in [
+        (update(SAME_KEY), false),
+        (update(r#""DOC" = '<a/>' where "ID" = '1'"#), false),
+        (update(r#""SYS_NC00003$" = '<a/>' where "ID" = '1'"#), true),
+        (in_pieces("DOC", document()), false),
+        (in_pieces("DOC", LobValue::Unavailable), true),
+        (in_pieces("SYS_NC00003$", document()), true),
+    ] {
+        let result = reselector().lacks_written_lob(&layouts, &change);
+        assert_eq!(result, Ok(is_lacking), "{change:?}");
+    }
+}
