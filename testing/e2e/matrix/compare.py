@@ -162,12 +162,18 @@ def polled_dues(
     A poll can follow DDL, or precede the next read of the dictionary, so a row may have any `recent` change's columns.
     """
     dues: list[Due] = []
-    last = {}
+    # For each row, the index of the event that must arrive.
+    required: dict[tuple[str, str], int] = {}
     for change, is_optional in changes:
         operation = "d" if change.after is None else "u"
         key_only = RowEvent(rule.target_name(change.table), str(change.key), operation, None)
-        if logged := due(rule, change, True):
-            last[key_only.table, key_only.key] = len(dues), is_optional or change.is_of_new_table
+        row_key = key_only.table, key_only.key
+        logged = due(rule, change, True)
+        # The change that takes a row out of the filter can be overtaken by a later one, which must then arrive.
+        if logged or row_key in required:
+            required[row_key] = len(dues)
+            if is_optional or change.is_of_new_table:
+                del required[row_key]
 
         altered = []
         for columns in {model.tables[change.table].columns, *(it.columns for it in recent if it.table == change.table)}:
@@ -175,8 +181,8 @@ def polled_dues(
             altered.append(rule.shape(change.table, columns, row))
         dues.append(Due(as_polled(logged.event) if logged else key_only, frozenset(), True, tuple(altered)))
 
-    for index, is_optional in last.values():
-        dues[index] = replace(dues[index], is_optional=is_optional)
+    for index in required.values():
+        dues[index] = replace(dues[index], is_optional=False)
     return dues
 
 

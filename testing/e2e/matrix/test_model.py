@@ -201,6 +201,17 @@ class PolledEvents(unittest.TestCase):
         for found in self.events[:-1], self.events * 2, self.events[::-1]:
             self.assertTrue(compare.event_faults(self.due, compare.polled_events(found)), found)
 
+    def test_a_delete_can_overtake_the_update_that_leaves_a_filter(self):
+        tables = filled(WHERE).model
+        tables.changes.clear()
+        tables.review()
+        for values in {"region": "us"}, None:
+            tables.write(Write(WHERE.items, 1, values))
+        due = compare.polled_dues(tables, WHERE, [(change, False) for change in tables.changes])
+
+        self.assertEqual(compare.event_faults(due, [due[1].event]), [])
+        self.assertTrue(compare.event_faults(due, []))
+
 
 class Receivers(unittest.TestCase):
     def test_a_snapshot_removes_rows_at_its_begin_or_its_end(self):
