@@ -69,4 +69,7 @@ class Objects(unittest.TestCase):
 
     def test_mysql(self):
         mysql_server().run(f"CREATE USER {', '.join(ROLES)}; GRANT GRANT OPTION ON *.* TO admin")
+        if os.environ.get("MYSQL_RELEASE"):
+            # The histories run as root, whom MySQL lets only a system user name as a definer.
+            mysql_server().run("GRANT SYSTEM_USER ON *.* TO admin")
         self.check("mysql")
