@@ -64,7 +64,8 @@ class Objects(unittest.TestCase):
                     raise
 
     def test_postgres(self):
-        Schema("postgres", "postgres").run("".join(f"CREATE ROLE {role};" for role in ROLES))
+        # The histories give objects to these roles, and Highwater's user must be a member of each owner.
+        Schema("postgres", "postgres").run("".join(f"CREATE ROLE {role} ROLE admin;" for role in ROLES))
         self.check("postgres")
 
     def test_mysql(self):
