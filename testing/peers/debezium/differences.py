@@ -131,3 +131,19 @@ LISTED = [
         "those of changes.",
     ),
 ]
+
+KEY_CHANGE = "To a source, a key change is an update, so its delete is not skipped. Debezium skips each half by itself."
+
+# The differences that a Kafka destination must not have.
+LISTED_FOR_SOURCE = [
+    Listed(case="skipped_deletes", topic="*.customers", path="count", debezium="5", highwater="7", reason=KEY_CHANGE),
+    # The delete is compared with Debezium's create.
+    Listed(
+        case="skipped_deletes",
+        topic="*.customers",
+        path="key.id|value.op|value.before|value.after|headers[__debezium.newkey]|headers[__debezium.oldkey]",
+        debezium="*",
+        highwater="*",
+        reason=KEY_CHANGE,
+    ),
+]

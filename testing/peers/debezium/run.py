@@ -34,7 +34,7 @@ from testing.peers.debezium import cases_pipelines, cases_values, destination
 from testing.peers.debezium.case import Case
 from testing.peers.debezium.comparison import Record, Report
 from testing.peers.debezium.decode import document, read_avro
-from testing.peers.debezium.differences import LISTED
+from testing.peers.debezium.differences import LISTED, LISTED_FOR_SOURCE
 from testing.peers.debezium.normalise import normalise
 from testing.peers.debezium.scenario import Scenario, belongs_to
 from testing.peers.debezium.sides import Debezium, Highwater
@@ -131,7 +131,7 @@ def main() -> int:
         if not options.only_debezium:
             write_records(options.record / "highwater", scenarios, captured, "highwater")
 
-    report = Report([*LISTED, *destination.LISTED] if options.destination else LISTED)
+    report = Report([*LISTED, *(destination.LISTED if options.destination else LISTED_FOR_SOURCE)])
     for scenario in scenarios:
         name = scenario.case.name
         for side, error in scenario.errors.items():
