@@ -334,3 +334,34 @@ fn an_excluded_user_hides_no_change_of_another() {
     };
     assert_eq!(checker::judge(&Run::of(&plan), &plan), Ok(()));
 }
+
+/// Two columns are added before the insert between them is mined, so its record has both.
+#[test]
+fn an_insert_between_two_added_columns_keeps_its_values() {
+    holds(Case {
+        seed: 16_635_850_410_101_656_831,
+        threads: 2,
+        pdbs: 0,
+        quirks: &[
+            Quirk::LateStrands,
+            Quirk::ZeroAddress,
+            Quirk::ZeroCommitAddress,
+            Quirk::PartialXid,
+            Quirk::SplitStatements,
+            Quirk::ZeroXid,
+            Quirk::Orphans,
+            Quirk::MissingStart,
+            Quirk::LobPieces,
+            Quirk::IndexOrganised,
+            Quirk::Partitions,
+            Quirk::Ddl,
+            Quirk::ClosedPdb,
+            Quirk::LogSwitchInRead,
+            Quirk::LaggingLog,
+        ],
+        actions: 88,
+        pace: 1,
+        stops: &[],
+        journal: Long::None,
+    });
+}

@@ -7,7 +7,9 @@ use base64::engine::general_purpose::STANDARD;
 use highwater_connector::SourceRecord;
 use highwater_oracle::transaction::journal_record::JournalRecord;
 use highwater_oracle::{Code, OracleError, Scn, Verb};
-use highwater_oracle_sim::{CommittedChange, CommittedTransaction, Definitions, Quirk, RowImage};
+use highwater_oracle_sim::{
+    CommittedChange, CommittedTransaction, DdlStatement, Definitions, Quirk, RowImage,
+};
 use serde_json::Value;
 
 use crate::replay::edit::{Edited, Intent};
@@ -99,7 +101,7 @@ fn judge_lanes(run: &Run, plan: &Plan) -> Result<(), String> {
         let own = delivered.iter().filter(|came| came["source"]["redo_thread"] == thread);
         let rows: Vec<_> =
             own.filter(|came| is_row(came) && !cut.contains(&transaction_of(came))).collect();
-        compare(thread, &rows, &expected, run.failure.is_none())?;
+        compare(run, thread, &rows, &expected)?;
     }
     if run.failure.is_some() {
         return Ok(());
@@ -238,18 +240,19 @@ pub(crate) fn repeats(run: &Run) -> Result<(), String> {
 }
 
 fn compare(
+    run: &Run,
     thread: u32,
     delivered: &[&Value],
     expected: &[CommittedChange],
-    is_whole: bool,
 ) -> Result<(), String> {
+    let statements = run.simulation.definitions();
     let mut wanted = expected.iter();
     for (at, record) in delivered.iter().enumerate() {
         let Some(change) = wanted.as_slice().first() else {
             left_over(record, || format!("thread {thread} delivered more than there is"))?;
             continue;
         };
-        let Err(wrong) = same(record, change) else {
+        let Err(wrong) = same(record, change, &statements) else {
             wanted.next();
             continue;
         };
@@ -258,7 +261,7 @@ fn compare(
         })?;
     }
     match wanted.next() {
-        Some(next) if is_whole => {
+        Some(next) if run.failure.is_none() => {
             Err(format!("thread {thread} did not deliver all that was committed; next {next:?}"))
         }
         _ => Ok(()),
@@ -282,7 +285,7 @@ fn left_over(came: &Value, wrong: impl FnOnce() -> String) -> Result<(), String>
     Err(format!("{}\n  came {came}", wrong()))
 }
 
-fn same(came: &Value, change: &CommittedChange) -> Result<(), String> {
+fn same(came: &Value, change: &CommittedChange, statements: &[DdlStatement]) -> Result<(), String> {
     let op = match change.verb {
         Verb::Insert => "c",
         Verb::Update => "u",
@@ -292,7 +295,32 @@ fn same(came: &Value, change: &CommittedChange) -> Result<(), String> {
         return Err("another row".to_owned());
     }
     image(&came["before"], change.before.as_ref()).map_err(|wrong| format!("before: {wrong}"))?;
-    image(&came["after"], change.after.as_ref()).map_err(|wrong| format!("after: {wrong}"))
+    image(&without_later_columns(came, change, statements), change.after.as_ref())
+        .map_err(|wrong| format!("after: {wrong}"))
+}
+
+/// Returns the new row of a record. From an insert, it removes each NULL in a column that was added
+/// afterwards, because a lagging source may have seen that column in the dictionary.
+fn without_later_columns(
+    came: &Value,
+    change: &CommittedChange,
+    statements: &[DdlStatement],
+) -> Value {
+    let mut row = came["after"].clone();
+    let (Verb::Insert, Some(expected), Some(columns)) =
+        (change.verb, &change.after, row.as_object_mut())
+    else {
+        return row;
+    };
+
+    let scn = Scn(came["source"]["scn"].as_str().unwrap().parse().unwrap());
+    for ddl in statements.iter().filter(|ddl| ddl.table == change.table && ddl.at.scn > scn) {
+        columns.retain(|column, value| {
+            let is_added = ddl.text.contains(&format!(" ADD ({column} "));
+            !is_added || !value.is_null() || expected.contains_key(column)
+        });
+    }
+    row
 }
 
 fn image(came: &Value, expected: Option<&RowImage>) -> Result<(), String> {
