@@ -29,6 +29,11 @@ OTHER_SECRET = "whsec_" + base64.b64encode(bytes(range(100, 164))).decode()
 PAGE = REPOSITORY / "docs" / "applications" / "webhooks.md"
 
 
+def documented_connector(page: str) -> str:
+    (config,) = (block for block in re.findall(r"```json\n(.*?)```", page, re.S) if "connector.class" in block)
+    return config
+
+
 class Delivery(HttpSinkTest):
     sample_port: ClassVar[int]
 
@@ -261,7 +266,7 @@ class Delivery(HttpSinkTest):
                 return probe.connect_ex(("127.0.0.1", self.sample_port)) == 0
 
         self.wait("the receiver listens", listens)
-        config = json.loads(re.findall(r"```json\n(.*?)```", page, re.S)[0])
+        config = json.loads(documented_connector(page))
         self.insert("first")
         self.create(config | {"topics": self.topic, "http.signing.secrets": OTHER_SECRET})
         self.fails("HTTP_SINK_REFUSED")
@@ -276,7 +281,7 @@ class Delivery(HttpSinkTest):
 
     def test_the_documented_commands_work(self) -> None:
         page = PAGE.read_text().replace(":8000", f":{self.sample_port}")
-        (self.folder / "hook.json").write_text(re.findall(r"```json\n(.*?)```", page, re.S)[0])
+        (self.folder / "hook.json").write_text(documented_connector(page))
         flags = re.findall(r"`highwater server (.*?)`", page)[0].split()
         self.addCleanup(self.serve)
         self.enterContext(mock.patch.dict(os.environ, WEBHOOK_SECRET=SECRET))
