@@ -43,9 +43,9 @@ fn delete_in_partition(
 ) -> Result<i64, ApiError> {
     let partition = node.partition(topic, asked.partition_index)?;
     check_not_internal(topic)?;
-    if !partition.config().cleanup.delete {
-        let text =
-            "cannot delete records from a topic whose cleanup.policy does not include delete";
+    let cleanup = partition.config().cleanup;
+    if cleanup.compact && !cleanup.delete {
+        let text = "cannot delete records from a topic whose cleanup.policy is only compact";
         return Err(ApiError::new(ErrorCode::POLICY_VIOLATION, text));
     }
     // -1 means the high watermark.

@@ -212,6 +212,26 @@ async fn hold_setting_prevents_record_deletion() {
     assert_eq!(partition.watermarks_now().log_start, 3);
 }
 
+#[tokio::test]
+async fn only_a_purely_compacted_topic_refuses_record_deletion() {
+    let server = Server::start().await;
+    server.topic("t");
+    let mut client = server.client().await;
+    for _ in 0..2 {
+        client.produce(9, "t", plain(&[7])).await;
+    }
+
+    for (policy, offset, expected) in [
+        ("compact", 1, (ErrorCode::POLICY_VIOLATION, -1)),
+        ("", 1, (ErrorCode::NONE, 1)),
+        ("compact,delete", 2, (ErrorCode::NONE, 2)),
+    ] {
+        let set = [("cleanup.policy", SET, Some(policy))];
+        assert!(alter(&mut client, 1, false, &set).await.error_code.is_ok());
+        assert_eq!(delete_before(&mut client, "t", offset).await, expected, "{policy:?}");
+    }
+}
+
 async fn delete_before(client: &mut Client, topic: &str, offset: i64) -> (ErrorCode, i64) {
     let request = DeleteRecordsRequest {
         topics: vec![DeleteRecordsTopic {
