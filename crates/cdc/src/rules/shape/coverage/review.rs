@@ -273,8 +273,9 @@ impl DestinationShape {
         }
 
         let rules = SensitiveRules::for_entries(entries);
-        let mut columns = table.columns.iter().zip(&ancestry.columns);
+        let columns = table.columns.iter().zip(&ancestry.columns);
         columns
+            .filter(|(column, _)| !is_excluded_by_source(table, column))
             .find_map(|(column, others)| self.sensitive_name(lineage, column, others, rules))
             .map(TableWait::Resembles)
     }
@@ -348,8 +349,14 @@ fn has_masks(entries: &[&ShapeEntry]) -> bool {
     entries.iter().any(|entry| !entry.spec.mask.is_empty())
 }
 
-/// Returns the indexes of the columns that are neither reviewed nor covered by a rule, under any of
-/// their names.
+/// Returns true if records lack the column. PostgreSQL's descriptions list it all the same.
+fn is_excluded_by_source(table: &TableDescription, column: &Column) -> bool {
+    let mut present = table.identity.hidden.iter().filter(|hidden| hidden.position.is_some());
+    present.any(|hidden| hidden.is_excluded && hidden.name == column.name)
+}
+
+/// Returns the indexes of the delivered columns that are neither reviewed nor covered by a rule,
+/// under any of their names.
 fn later_columns(
     table: &TableDescription,
     ancestry: &TableAncestry,
@@ -367,9 +374,9 @@ fn later_columns(
         // which must also release the rows from before a rename.
         let mut names = others.former.iter().chain(&others.later).chain([&column.name]);
         // Without a list of columns, only a mask hides one. A condition does not.
-        if !names
-            .any(|name| reviewed.contains(name) || entries.iter().any(|it| it.spec.hides(name)))
-        {
+        let is_covered = names
+            .any(|name| reviewed.contains(name) || entries.iter().any(|it| it.spec.hides(name)));
+        if !is_covered && !is_excluded_by_source(table, column) {
             later.push(at);
         }
     }

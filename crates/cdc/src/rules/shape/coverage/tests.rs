@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use highwater_connector::{Column, Dialect, TableDescription};
+use highwater_connector::{Column, Dialect, HiddenColumn, TableDescription};
 use serde_json::{Value, json};
 
 use crate::decode::internal::JournalField;
@@ -157,6 +157,34 @@ fn a_later_table_waits_by_its_columns_and_the_policy() {
         let versions = [users(), table("2", "notes", 1, columns)];
         let shape = reviewed(new, condition);
         assert_eq!(sent(&shape, &versions), expected, "{new:?} {condition:?} {columns}");
+    }
+}
+
+#[test]
+fn a_column_that_the_source_excludes_needs_no_review() {
+    let hide_last = |mut table: TableDescription, is_excluded| {
+        let position = table.columns.len() - 1;
+        let name = table.columns[position].name.clone();
+        let hidden =
+            HiddenColumn { name, position: Some(position), is_excluded, ..Default::default() };
+        table.identity.hidden.push(hidden);
+        table
+    };
+
+    // A column that the source only masks or truncates still has values.
+    for (new, is_excluded, expected) in [
+        (None, true, "id email* region secret (region)"),
+        (None, false, "id email* region secret? (region)"),
+        (Some("hold"), true, "id email* region secret (region)"),
+        (Some("hold"), false, "id email* region secret* (region)"),
+    ] {
+        let users = hide_last(table("1", "users", 1, "id email region secret"), is_excluded);
+        assert_eq!(sent(&reviewed(new, None), &[users]), expected, "{new:?} {is_excluded}");
+    }
+
+    for (is_excluded, expected) in [(true, "whole"), (false, "waits")] {
+        let leads = hide_last(table("2", "leads", 1, "id email"), is_excluded);
+        assert_eq!(sent(&reviewed(None, None), &[users(), leads]), expected, "{is_excluded}");
     }
 }
 
