@@ -19,6 +19,7 @@ class SinkTest(PipelineTest):
     """The sink, the trail and the source database have the test's name. The target database is NAME_copy."""
 
     is_mysql: ClassVar[bool] = False
+    mysql_options: ClassVar[tuple[str, ...]] = ()
     # The default is no superuser.
     source_login: ClassVar[dict[str, str]] = {"database.user": "capture", "database.password": PASSWORD}
     cluster: ClassVar[Cluster]
@@ -36,7 +37,7 @@ class SinkTest(PipelineTest):
 
     @classmethod
     def start_mysql(cls) -> None:
-        cls.mysql = Database()
+        cls.mysql = Database(*cls.mysql_options)
         cls.addClassCleanup(cls.mysql.stop)
         cls.mysql.start()
         cls.mysql.run(f"CREATE USER sink IDENTIFIED BY '{PASSWORD}'")

@@ -32,6 +32,8 @@ class Postgres(Locked):
 
 class MySql(Locked):
     is_mysql = True
+    # It is on by default in MySQL, but off in the tests' servers.
+    mysql_options = ("--performance-schema=ON",)
 
     def test_a_lock_names_its_holder(self):
         self.mysql.run("GRANT PROCESS ON *.* TO sink; GRANT SELECT ON performance_schema.* TO sink")
