@@ -33,7 +33,8 @@ POSTGRES_JSON = [
     "{C} ? 'a'",
 ]
 POSTGRES_ARRAYS = ["1 = ANY ({C})", "3 <> ALL ({C})", "{C}[1] = 1", "{C} @> '{{1,2}}'", "{C} && ARRAY[2, 3]"]
-POSTGRES_TYPES = ["text", "int", "numeric", "float8", "boolean", "date", "time", "timestamp", "timestamptz", "uuid"]
+# With `int`, the server would reject a large operand, and give no answer to compare.
+POSTGRES_TYPES = ["text", "int8", "numeric", "float8", "boolean", "date", "time", "timestamp", "timestamptz", "uuid"]
 
 MYSQL = [*COMMON, "{C} <=> {X}"]
 MYSQL_TEXTS = ["{C} LIKE BINARY {P}"]

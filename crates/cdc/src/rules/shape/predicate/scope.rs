@@ -89,6 +89,10 @@ impl ConditionScope<'_> {
         if let Some(default) = default {
             // The constant stands for a value of the column, so it must be one.
             ValueTest::new(&common, CompareOperator::Eq, default)?;
+            require(
+                !common.is_mysql() || common.is_text() || default.as_text().is_none(),
+                "write the number without quotes, because the source's coalesce would return text",
+            )?;
             expressions.push(ValueExpression::Constant(text_of_constant(default, &common)));
         }
         // This fact means that the source's `IS NULL` also accepts some values, such as a zero

@@ -123,6 +123,14 @@ fn a_test_that_the_source_could_answer_differently_is_rejected_with_a_remedy() {
         (MySql, "decimal(9,2)", "a = cast(1.5 as decimal)", "cast", "a = 1.5"),
         (
             MySql,
+            "bigint",
+            "a > cast(10000000000 as decimal)",
+            "cast",
+            "a > cast(-9999999999 as decimal)",
+        ),
+        (MySql, "int", "coalesce(a, '0') < '5'", "without quotes", "coalesce(a, 0) < '5'"),
+        (
+            MySql,
             "longtext",
             "json_value(a, '$.k') = '1'",
             "JSON_UNQUOTE",

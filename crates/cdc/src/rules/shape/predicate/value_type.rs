@@ -23,6 +23,8 @@ use crate::schema::described_types::DescribedType;
 
 /// The length to which SQL Server truncates a string in a cast to `varchar`.
 const DEFAULT_CAST_LENGTH: usize = 30;
+/// The digits of MySQL's `decimal` in a cast. A longer number becomes the greatest one that fits.
+const MYSQL_CAST_DIGITS: usize = 10;
 
 /// The type of a column, or of a value that is computed from one.
 #[derive(Clone, Debug)]
@@ -170,9 +172,11 @@ impl ValueType {
             | (CastType::Double, K::Float)
             | (CastType::Date, K::Timestamp)
             | (CastType::Uuid, K::Uuid) => true,
-            (CastType::Decimal, K::Exact | K::Float)
-            | (CastType::Timestamp, K::Timestamp)
-            | (CastType::Time, K::Time) => keeps_fraction,
+            (CastType::Decimal, K::Exact | K::Float) => {
+                let digits = text.chars().filter(char::is_ascii_digit).count();
+                keeps_fraction && (!self.is_mysql() || digits <= MYSQL_CAST_DIGITS)
+            }
+            (CastType::Timestamp, K::Timestamp) | (CastType::Time, K::Time) => keeps_fraction,
             (CastType::ZonedTimestamp, K::Timestamp) => has_zone,
             (CastType::Named(name), K::PaddedText) => name == "bpchar",
             (CastType::Named(name), K::Opaque) => {
