@@ -153,10 +153,10 @@ class CaughtUp(ReplicateTest):
     def test_a_busy_source_is_not_refused(self) -> None:
         source, target = self.pair("postgres", "postgres")
         command = [str(binary()), "replicate", source.url(), target.url(), "--until-caught-up"]
-        # The connector's checks of the source wait for this lock until their statement times out.
+        # Only the connector's checks read this catalog. They wait for the lock until their statement times out.
         with subprocess.Popen(source.client(), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as client:
             assert client.stdout
-            print("BEGIN; LOCK pg_catalog.pg_publication; SELECT 1;", file=client.stdin, flush=True)
+            print("BEGIN; LOCK pg_catalog.pg_policy; SELECT 1;", file=client.stdin, flush=True)
             client.stdout.readline()
             child = self.enterContext(
                 subprocess.Popen(

@@ -11,7 +11,7 @@ import subprocess
 import threading
 from contextlib import contextmanager
 
-from testing.e2e.verify.engines import TIMEOUT, Schema, binary, mysql_server
+from testing.e2e.verify.engines import TIMEOUT, USER, Schema, binary, mysql_server
 from testing.e2e.verify.replicate_test import TABLES, ReplicateTest
 from testing.e2e.verify.test_verify import TYPES, of
 from testing.support import processes
@@ -86,9 +86,9 @@ class Replicate(ReplicateTest):
         source, target = self.pair("postgres", "postgres")
         flags = "--sink-set 'table.name.format=copy_${source.table}' --sink-set write.mode=soft_delete"
         self.replicate(source, target, f"--tables 'ord*' {flags} --detach")
-        printed = self.replicate(source.url("postgres"), target.url("postgres:wrong"), "--detach")
+        printed = self.replicate(source.url(USER), target.url(f"{USER}:wrong"), "--detach")
         self.assertNotIn("replacing", printed)
-        self.assertIn("LOGIN_REFUSED", self.replicate(source, target.url("postgres:wrong"), exit_code=4))
+        self.assertIn("LOGIN_REFUSED", self.replicate(source, target.url(f"{USER}:wrong"), exit_code=4))
         source.run("DELETE FROM orders WHERE id = 2")
         lines = self.replicate(source, target, "--until-caught-up --output json 2>/dev/null").splitlines()
         self.assertTrue(json.loads(lines[-1])["caught_up"])
