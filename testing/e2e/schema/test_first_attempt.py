@@ -8,7 +8,7 @@ import json
 import os
 import subprocess
 
-from testing.e2e.verify.engines import PASSWORD, TIMEOUT, Schema, binary
+from testing.e2e.verify.engines import PASSWORD, TIMEOUT, USER, Schema, binary
 from testing.e2e.verify.test_cutover import CutoverTest
 from testing.support.waiting import wait_until
 
@@ -177,6 +177,9 @@ class FirstAttempt(CutoverTest):
 
     def test_the_users_rows_in_postgis_move_there_and_back(self) -> None:
         source, target = self.postgis_pair()
+        # Here Highwater creates PostGIS in the target, which only a superuser may do.
+        source.run(f"ALTER ROLE {USER} SUPERUSER")
+        self.addCleanup(source.run, f"ALTER ROLE {USER} NOSUPERUSER")
         source.run(f"""{POSTGIS} CREATE EXTENSION postgis_topology; SELECT topology.CreateTopology('roads');
             INSERT INTO spatial_ref_sys VALUES (990001, 'it''s'), (990002, 'gone');
             CREATE TABLE road (id int PRIMARY KEY, srid int REFERENCES spatial_ref_sys ON DELETE CASCADE);
