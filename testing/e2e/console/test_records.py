@@ -89,7 +89,8 @@ class Records(ConsoleTest):
             "value.converter": "org.apache.kafka.connect.json.JsonConverter", "value.converter.schemas.enable": "false",
         })  # fmt: skip
         page = self.open("dead-letters")
-        self.server.shell(page.locator(".copy pre").inner_text().replace("NAME", "sink"))
+        command = page.locator(".copy pre", has_text="highwater connector patch").inner_text()
+        self.server.shell(command.replace("NAME", "sink"))
         queue = page.locator("#queue-sink")
         expect(queue).to_contain_text("No dead letters.")
 
