@@ -295,6 +295,8 @@ class Long(CutoverTest):
             CREATE TABLE other (id int PRIMARY KEY, scan oid);
             INSERT INTO t VALUES (1, lo_from_bytea(1, 'a'), ARRAY[lo_from_bytea(2, 'b')], lo_from_bytea(3, 'c'));
             INSERT INTO t VALUES (2); INSERT INTO other VALUES (1, lo_from_bytea(4, 'd'))""")
+        # A strict cut-over compares owners, which only a full schema copies.
+        source.run("ALTER TABLE t OWNER TO admin")
         self.replicate(source, target, "--until-caught-up --tables t --set 'column.exclude.list=.*passport'")
         self.assertIn("2 of 2 copied", self.command("cutover", source, target, "--strict"))
         self.assertEqual(target.run("SELECT array_agg(oid ORDER BY oid) FROM pg_largeobject_metadata"), "{1,2}")
