@@ -137,13 +137,16 @@ KEY_CHANGE = "To a source, a key change is an update, so its delete is not skipp
 # The differences that a Kafka destination must not have.
 LISTED_FOR_SOURCE = [
     Listed(case="skipped_deletes", topic="*.customers", path="count", debezium="5", highwater="7", reason=KEY_CHANGE),
-    # The delete is compared with Debezium's create.
-    Listed(
-        case="skipped_deletes",
-        topic="*.customers",
-        path="key.id|value.op|value.before|value.after|headers[__debezium.newkey]|headers[__debezium.oldkey]",
-        debezium="*",
-        highwater="*",
-        reason=KEY_CHANGE,
+    # The delete of row 3 is compared with Debezium's create of row 4.
+    *(
+        Listed("skipped_deletes", "*.customers", path, debezium, highwater, KEY_CHANGE)
+        for path, debezium, highwater in [
+            ("key.id", "4", "3"),
+            ("value.op", '"c"', '"d"'),
+            ("value.before", "null", '{"id":3}'),
+            ("value.after", '{"id":4,*', "null"),
+            ("headers[__debezium.newkey]", "<absent>", "*4*"),
+            ("headers[__debezium.oldkey]", "*3*", "<absent>"),
+        ]
     ),
 ]
