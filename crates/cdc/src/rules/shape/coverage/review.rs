@@ -30,6 +30,7 @@ use crate::rules::lineage::ancestry::{ColumnAncestry, TableAncestry};
 use crate::rules::reviewed::{EVERY_TABLE, NewNames, ReviewedNames, ReviewedTable, ShapeReview};
 use crate::rules::shape::error::{ShapeError, ShapeRule};
 use crate::rules::shape::spec::{DestinationShape, ShapeEntry, is_same_name};
+use crate::schema::internal::is_excluded;
 
 /// The part of one table version that nobody has reviewed.
 pub(crate) enum Unreviewed {
@@ -196,7 +197,9 @@ impl DestinationShape {
         let needs_all = self.spec().holds_new() || has_masks(&self.entries_of(table, &ancestry));
         let rules = SensitiveRules::MasksAndConditions;
         let columns = table.columns.iter().zip(&ancestry.columns).filter(|(column, others)| {
-            needs_all || self.sensitive_name(lineage, column, others, rules).is_some()
+            // A column that the source excludes must still wait if the exclusion is removed.
+            !is_excluded(&table.identity, column)
+                && (needs_all || self.sensitive_name(lineage, column, others, rules).is_some())
         });
         columns.map(|(column, _)| column.name.clone()).collect()
     }
@@ -273,9 +276,8 @@ impl DestinationShape {
         }
 
         let rules = SensitiveRules::for_entries(entries);
-        let columns = table.columns.iter().zip(&ancestry.columns);
+        let mut columns = table.columns.iter().zip(&ancestry.columns);
         columns
-            .filter(|(column, _)| !is_excluded_by_source(table, column))
             .find_map(|(column, others)| self.sensitive_name(lineage, column, others, rules))
             .map(TableWait::Resembles)
     }
@@ -349,14 +351,8 @@ fn has_masks(entries: &[&ShapeEntry]) -> bool {
     entries.iter().any(|entry| !entry.spec.mask.is_empty())
 }
 
-/// Returns true if records lack the column. PostgreSQL's descriptions list it all the same.
-fn is_excluded_by_source(table: &TableDescription, column: &Column) -> bool {
-    let mut present = table.identity.hidden.iter().filter(|hidden| hidden.position.is_some());
-    present.any(|hidden| hidden.is_excluded && hidden.name == column.name)
-}
-
-/// Returns the indexes of the delivered columns that are neither reviewed nor covered by a rule,
-/// under any of their names.
+/// Returns the indexes of the columns that are neither reviewed nor covered by a rule, under any of
+/// their names. A column that the source describes but excludes has no values to review.
 fn later_columns(
     table: &TableDescription,
     ancestry: &TableAncestry,
@@ -376,7 +372,7 @@ fn later_columns(
         // Without a list of columns, only a mask hides one. A condition does not.
         let is_covered = names
             .any(|name| reviewed.contains(name) || entries.iter().any(|it| it.spec.hides(name)));
-        if !is_covered && !is_excluded_by_source(table, column) {
+        if !is_covered && !is_excluded(&table.identity, column) {
             later.push(at);
         }
     }

@@ -161,34 +161,6 @@ fn a_later_table_waits_by_its_columns_and_the_policy() {
 }
 
 #[test]
-fn a_column_that_the_source_excludes_needs_no_review() {
-    let hide_last = |mut table: TableDescription, is_excluded| {
-        let position = table.columns.len() - 1;
-        let name = table.columns[position].name.clone();
-        let hidden =
-            HiddenColumn { name, position: Some(position), is_excluded, ..Default::default() };
-        table.identity.hidden.push(hidden);
-        table
-    };
-
-    // A column that the source only masks or truncates still has values.
-    for (new, is_excluded, expected) in [
-        (None, true, "id email* region secret (region)"),
-        (None, false, "id email* region secret? (region)"),
-        (Some("hold"), true, "id email* region secret (region)"),
-        (Some("hold"), false, "id email* region secret* (region)"),
-    ] {
-        let users = hide_last(table("1", "users", 1, "id email region secret"), is_excluded);
-        assert_eq!(sent(&reviewed(new, None), &[users]), expected, "{new:?} {is_excluded}");
-    }
-
-    for (is_excluded, expected) in [(true, "whole"), (false, "waits")] {
-        let leads = hide_last(table("2", "leads", 1, "id email"), is_excluded);
-        assert_eq!(sent(&reviewed(None, None), &[users(), leads]), expected, "{is_excluded}");
-    }
-}
-
-#[test]
 fn a_renamed_column_does_not_release_its_table() {
     let versions =
         [users(), table("2", "leads", 1, "id email"), table("2", "leads", 2, "id email:contact")];
@@ -338,6 +310,46 @@ fn a_review_releases_only_on_request_and_keeps_the_digest() {
     assert_eq!(sent(&released, &versions), "whole");
     assert_eq!(sent(&released, &versions[..2]), "id email* region phone (region)");
     assert_eq!(released.digest(), shape.digest());
+}
+
+/// Returns `users` with a column `secret`, which the source excludes or else masks.
+fn users_with_hidden_secret(is_excluded: bool) -> TableDescription {
+    let mut users = table("1", "users", 1, "id email region secret");
+    users.identity.hidden.push(HiddenColumn {
+        id: Some("secret".into()),
+        name: "secret".into(),
+        position: Some(3),
+        is_excluded,
+        ..HiddenColumn::default()
+    });
+    users
+}
+
+#[test]
+fn a_column_that_the_source_excludes_needs_no_review() {
+    for (new, is_excluded, expected) in [
+        (None, true, "id email* region secret (region)"),
+        (None, false, "id email* region secret? (region)"),
+        (Some("hold"), true, "id email* region secret (region)"),
+        (Some("hold"), false, "id email* region secret* (region)"),
+    ] {
+        let versions = [users_with_hidden_secret(is_excluded)];
+        assert_eq!(sent(&reviewed(new, None), &versions), expected, "{new:?} {is_excluded}");
+    }
+}
+
+#[test]
+fn a_column_waits_when_the_source_stops_excluding_it() {
+    let versions =
+        [users_with_hidden_secret(true), table("1", "users", 2, "id email region secret")];
+    let tables = [ReviewedTable { description: versions[0].clone(), was_selected: true }];
+    let shape = reviewed(Some("hold"), None);
+
+    for releases_all in [false, true] {
+        let review = shape.review(&shape, &lineage(&versions[..1]), &tables, releases_all);
+        let stored = rules(&json!({ "new": "hold", "reviewed": review.reviewed }));
+        assert_eq!(sent(&stored, &versions), "id email* region secret* (region)", "{releases_all}");
+    }
 }
 
 #[test]
