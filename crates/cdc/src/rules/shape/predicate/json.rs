@@ -11,8 +11,17 @@ use crate::rules::shape::parser::{JsonResult, JsonStep};
 /// The way to a member, by the rules of one database.
 #[derive(Debug)]
 pub(in crate::rules::shape) enum JsonAccess {
-    Postgres { step: JsonStep, result: JsonResult, is_jsonb: bool },
-    MySql { keys: Vec<String>, result: JsonResult },
+    Postgres {
+        step: JsonStep,
+        result: JsonResult,
+        is_jsonb: bool,
+    },
+    /// `is_native` is true for the type `JSON`, which MariaDB lacks.
+    MySql {
+        keys: Vec<String>,
+        result: JsonResult,
+        is_native: bool,
+    },
 }
 
 impl JsonAccess {
@@ -27,13 +36,20 @@ impl JsonAccess {
                     (Some(json), _) => unquoted(json).map(Some),
                 }
             }
-            Self::MySql { keys, result } => match (mysql_member(document, keys)?, result) {
-                (Some(json), JsonResult::Json) => Ok(Some(json.to_owned())),
-                (None, _) | (Some("null"), JsonResult::Scalar) => Ok(None),
-                (Some(json), JsonResult::Scalar) if json.starts_with(['{', '[']) => Ok(None),
-                // Unlike PostgreSQL's `->>`, `JSON_UNQUOTE` returns a JSON null as the text `null`.
-                (Some(json), _) => unquoted(json).map(Some),
-            },
+            Self::MySql { keys, result, is_native } => {
+                match (mysql_member(document, keys)?, result) {
+                    (Some(json), JsonResult::Json) => Ok(Some(json.to_owned())),
+                    (None, _) | (Some("null"), JsonResult::Scalar) => Ok(None),
+                    // For an object or an array, `JSON_VALUE` returns NULL in MariaDB, and its text in MySQL.
+                    (Some(json), JsonResult::Scalar)
+                        if !is_native && json.starts_with(['{', '[']) =>
+                    {
+                        Ok(None)
+                    }
+                    // Unlike PostgreSQL's `->>`, `JSON_UNQUOTE` returns a JSON null as the text `null`.
+                    (Some(json), _) => unquoted(json).map(Some),
+                }
+            }
         }
     }
 }

@@ -266,10 +266,11 @@ fn mysql_member(
         "test another column, because only the source can read its JSON",
     )?;
     // MariaDB's JSON is a name for LONGTEXT.
-    let is_document = value_type.described.logical == LogicalType::Json || value_type.is_text();
+    let is_native = value_type.described.logical == LogicalType::Json;
+    let is_document = is_native || value_type.is_text();
     require(is_document && value_type.member.is_none(), "give one path to a column with JSON")?;
 
-    let access = JsonAccess::MySql { keys, result };
+    let access = JsonAccess::MySql { keys, result, is_native };
     Ok((value.with(TextOperation::Member(access)), member_type(value_type, result)))
 }
 

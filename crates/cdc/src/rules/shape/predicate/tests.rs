@@ -89,6 +89,16 @@ fn remainders_members_and_elements_are_those_of_the_source() {
 }
 
 #[test]
+fn json_value_of_an_object_is_null_only_in_mariadb() {
+    for (declared, expected) in [("longtext", true), ("json", false)] {
+        let shape = bind(MySql, declared, "json_value(a, '$.k') is null").unwrap();
+        for value in [r#"{"k": {"l": 1}}"#, r#"{"k": []}"#] {
+            assert_eq!(shape.matches(|_| Some(value)).unwrap(), expected, "{declared} {value}");
+        }
+    }
+}
+
+#[test]
 fn a_row_is_an_error_if_the_source_fails_or_its_locale_decides() {
     for (declared, condition, value) in [
         ("text", "lower(a) = 'izmir'", "İzmir"),
