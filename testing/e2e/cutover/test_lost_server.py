@@ -4,6 +4,7 @@
 # suite: part=cutover/lost-server-short only=triggers_return system
 # suite: part=cutover/lost-server-mysql-8.4 only=mysql mysql=8.4 full repeat
 
+import os
 import re
 
 from testing.e2e.cutover.bank import COUNTS, CUT_OVER, BankTest
@@ -59,6 +60,16 @@ class LostServer(BankTest):
         self.assertRegex(self.go_back(), r"committed up to \d{4}-")
         self.assertEqual(self.old.run(PAY + COUNTS), "3 3")
         self.assertEqual(self.old.run("INSERT INTO notes VALUES (1, ''); SELECT body FROM notes"), "café's")
+
+    def test_the_user_replaces_root_as_a_definer_in_mysql(self) -> None:
+        self.move("mysql")
+        self.new.power(False)
+        # MySQL needs no such step, because only a system user may name root there.
+        if not os.environ.get("MYSQL_RELEASE"):
+            self.old.run("REVOKE SET USER ON *.* FROM app")
+
+        self.assertIn("trigger book now runs with the rights of Highwater's user", self.go_back())
+        self.assertEqual(self.old.run(PAY + COUNTS), "2 2")
 
     def test_a_trigger_that_a_migration_has_broken_is_named_in_mysql(self) -> None:
         self.move("mysql")

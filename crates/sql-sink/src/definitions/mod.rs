@@ -59,6 +59,7 @@ pub(crate) use self::obstacles::Obstacles;
 use self::reader::{CatalogSession, unreadable_catalog};
 pub(crate) use self::runner::define;
 pub(crate) use self::store::CreationStore;
+pub(crate) use self::text::split_definer;
 use crate::error::Result;
 use crate::shared::settings::{CopyLevel, Settings};
 use crate::shared::types::Engine;

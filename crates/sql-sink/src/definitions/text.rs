@@ -38,6 +38,13 @@ pub(super) fn words(text: &str) -> Vec<&str> {
     split(text, char::is_whitespace)
 }
 
+/// Splits a MySQL `CREATE` statement into its definer, as it is quoted there, and the statement without it.
+pub(crate) fn split_definer(definition: &str) -> Option<(&str, String)> {
+    let clause = words(definition).into_iter().take(4).find(|word| word.starts_with("DEFINER="))?;
+    let definer = clause.strip_prefix("DEFINER=")?;
+    Some((definer, definition.replacen(&format!(" {clause}"), "", 1)))
+}
+
 /// Returns the comma-separated items between the first `(` and the last `)`.
 pub(super) fn items(text: &str) -> Vec<&str> {
     let inside = text.split_once('(').and_then(|(_, rest)| rest.rsplit_once(')'));

@@ -10,7 +10,8 @@ use highwater_control::kind::{CUTOVER_REFUSED, FallbackTarget, Rejected, Reversa
 use highwater_control::remedy::RETRY;
 use highwater_control::selection::selected;
 use highwater_control::text::indented;
-use highwater_verify::{Cause, CounterGap, Database, Engine, TableName};
+use highwater_database::WritableSession;
+use highwater_verify::{Cause, CounterGap, Database, Engine, Error, TableName};
 
 use super::SqlCutover;
 use super::privileges::counter_grants;
@@ -188,19 +189,48 @@ impl SqlCutover<'_> {
         let mut rejected = Vec::new();
         for trigger in saved.iter().filter(|own| existing.iter().all(|it| it.name != own.name)) {
             let SavedTrigger { name, definition, .. } = trigger;
-            writer.rows(&trigger.session_settings()).await?;
-            match writer.rows(definition).await {
-                Ok(_) => self.log.say("trigger", &format!("{name} restored")),
+            let settings = trigger.session_settings();
+            writer.rows(&settings).await?;
+            match self.create_trigger(&mut writer, trigger).await {
+                Ok(()) => self.log.say("trigger", &format!("{name} restored")),
                 Err(error) if error.cause == Cause::Connection => return Err(error.into()),
                 Err(error) => {
-                    self.log.warn(&format!("trigger {name} was not restored: {}", error.what));
-                    let lines: Vec<_> = definition.lines().map(str::to_owned).collect();
+                    self.log.warn(&format!(
+                        "trigger {name} was not restored: {}. An administrator can create it with these statements",
+                        error.what
+                    ));
+                    let script = format!("{settings};\n{definition}");
+                    let lines: Vec<_> = script.lines().map(str::to_owned).collect();
                     self.log.operator.note(&indented(&lines));
                     rejected.push(Rejected::new(format!("trigger {name}"), true));
                 }
             }
         }
         Ok(rejected)
+    }
+
+    /// Creates a trigger with its own definer, or else with the user in place of an administrator.
+    /// MySQL 8 lets only a user with `SYSTEM_USER` name root.
+    async fn create_trigger(
+        &self,
+        writer: &mut WritableSession,
+        trigger: &SavedTrigger,
+    ) -> Result<(), Error> {
+        let denial = match writer.rows(&trigger.definition).await {
+            Err(error) if error.cause == Cause::Denied => error,
+            created => return created.map(drop),
+        };
+        let Some(definition) = trigger.without_administrator() else { return Err(denial) };
+
+        writer.rows(&definition).await?;
+        self.log.warn(&format!(
+            "trigger {} now runs with the rights of Highwater's user, who may not name its former definer. \
+             Keep that user, or drop the trigger and run as an administrator: {}; {}",
+            trigger.name,
+            trigger.session_settings(),
+            trigger.definition
+        ));
+        Ok(())
     }
 }
 

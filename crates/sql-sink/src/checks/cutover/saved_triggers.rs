@@ -7,8 +7,10 @@ use highwater_control::kind::Reversal;
 use highwater_verify::{Cause, Database, Engine};
 use serde::{Deserialize, Serialize};
 
+use crate::checks::privileges::MySqlAccount;
 use crate::checks::stored::document::StoredDocument;
 use crate::checks::stored::has_table;
+use crate::definitions::split_definer;
 use crate::shared::sql::bookkeeping::{Document, TABLES};
 use crate::shared::target::mysql_registry_definition;
 
@@ -41,6 +43,16 @@ impl SavedTrigger {
         let sql_mode = ENGINE.literal(&self.sql_mode);
         let collation = ENGINE.literal(&self.collation);
         format!("SET sql_mode = {sql_mode}, collation_connection = {collation}")
+    }
+
+    /// Returns the definition without its definer, if that is a built-in administrator such as root.
+    ///
+    /// The user who runs it becomes the definer. That could give any other account's trigger more rights.
+    pub(super) fn without_administrator(&self) -> Option<String> {
+        let (definer, definition) = split_definer(&self.definition)?;
+        // Under ANSI_QUOTES, the definition has double quotes.
+        let definer = MySqlAccount::parse(&definer.replace(['`', '"'], ""));
+        definer.is_built_in().then_some(definition)
     }
 }
 
@@ -96,4 +108,32 @@ pub(super) async fn save(
         login.connect_writable(STATEMENT_TIMEOUT).await?.rows(&sql).await?;
     }
     document(&plan.name).store(login, &triggers).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_administrator_is_replaced_as_the_definer() {
+        const BODY: &str = "TRIGGER t BEFORE INSERT ON a FOR EACH ROW SET NEW.b = ' DEFINER=x'";
+
+        for (definer, is_replaced) in [
+            ("`root`@`localhost`", true),
+            (r#""root"@"%""#, true),
+            ("`rooter`@`%`", false),
+            ("`shop`@`root`", false),
+        ] {
+            let trigger = SavedTrigger {
+                name: "t".into(),
+                table: "a".into(),
+                action: String::new(),
+                sql_mode: String::new(),
+                collation: String::new(),
+                definition: format!("CREATE DEFINER={definer} {BODY}"),
+            };
+            let expected = is_replaced.then(|| format!("CREATE {BODY}"));
+            assert_eq!(trigger.without_administrator(), expected, "{definer}");
+        }
+    }
 }

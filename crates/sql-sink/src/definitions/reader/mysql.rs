@@ -8,7 +8,7 @@ use super::CatalogSession;
 use crate::definitions::model::{
     DefinedColumn, DefinedTable, IndexOrConstraint, ObjectKind, OtherObject,
 };
-use crate::definitions::text::{identifier, items, split, string_value, words};
+use crate::definitions::text::{identifier, items, split, split_definer, string_value, words};
 use crate::error::Result;
 use crate::shared::record::TableName;
 use crate::shared::sql::SinkDialect as _;
@@ -310,12 +310,10 @@ pub(super) async fn others(reader: &mut CatalogSession<'_>) -> Result<Vec<OtherO
 
             let definition = definition.cloned().unwrap_or_default();
             // The target may lack the definer, and only an administrator may name another user.
-            let definer =
-                words(&definition).into_iter().take(4).find(|word| word.starts_with("DEFINER="));
-            let definition = definer.map_or_else(
-                || definition.clone(),
-                |word| definition.replacen(&format!(" {word}"), "", 1),
-            );
+            let definition = match split_definer(&definition) {
+                Some((_, without_definer)) => without_definer,
+                None => definition,
+            };
             let table = if table.is_empty() {
                 None
             } else {
