@@ -24,6 +24,15 @@ NOTES = """CREATE TABLE notes (id int PRIMARY KEY, body varchar(20) CHARACTER SE
     CREATE TRIGGER a BEFORE INSERT ON notes FOR EACH ROW SET NEW.body = NEW.body || 'é''s';
     CREATE TRIGGER z BEFORE INSERT ON notes FOR EACH ROW PRECEDES a SET NEW.body = NEW.body || 'caf';"""
 
+# A printed script must keep the semicolons, the line break and the tab.
+LABELS = """CREATE TABLE labels (id int PRIMARY KEY, body varchar(20));
+DELIMITER ;;
+CREATE TRIGGER label BEFORE INSERT ON labels FOR EACH ROW BEGIN
+\tSET NEW.body = 'a\n\tb';
+END;;
+DELIMITER ;
+"""
+
 
 class LostServer(BankTest):
     def move(self, engine: str, more: str = "") -> None:
@@ -61,15 +70,30 @@ class LostServer(BankTest):
         self.assertEqual(self.old.run(PAY + COUNTS), "3 3")
         self.assertEqual(self.old.run("INSERT INTO notes VALUES (1, ''); SELECT body FROM notes"), "café's")
 
-    def test_the_user_replaces_root_as_a_definer_in_mysql(self) -> None:
-        self.move("mysql")
+    def lose_with_triggers_of_root(self) -> None:
+        self.move("mysql", LABELS)
         self.new.power(False)
         # MySQL needs no such step, because only a system user may name root there.
         if not os.environ.get("MYSQL_RELEASE"):
             self.old.run("REVOKE SET USER ON *.* FROM app")
 
-        self.assertIn("trigger book now runs with the rights of Highwater's user", self.go_back())
+    def test_the_user_replaces_root_as_a_definer_in_mysql(self) -> None:
+        self.lose_with_triggers_of_root()
+        self.assertIn("trigger book now runs as Highwater's user", self.go_back())
         self.assertEqual(self.old.run(PAY + COUNTS), "2 2")
+
+    def test_a_user_of_one_database_gets_a_script_for_the_triggers_in_mysql(self) -> None:
+        self.lose_with_triggers_of_root()
+        self.old.run("GRANT ALL ON bank.* TO app; REVOKE INSERT ON *.* FROM app")
+
+        printed = self.shell(GIVE_UP, 3)
+        self.assertEqual(self.old.run("SHOW TRIGGERS"), "")
+        for script in re.findall(r"(?ms)^SET sql_mode.*?^DELIMITER ;$", printed):
+            self.old.run(script)
+
+        self.go_back()
+        self.assertEqual(self.old.run(PAY + COUNTS), "2 2")
+        self.assertEqual(self.old.run("INSERT INTO labels VALUES (1, ''); SELECT HEX(body) FROM labels"), "610A0962")
 
     def test_a_trigger_that_a_migration_has_broken_is_named_in_mysql(self) -> None:
         self.move("mysql")

@@ -19,6 +19,7 @@ use super::saved_triggers::{self, SavedTrigger};
 use super::standby::{LOST_VALUES, StandbyRecord};
 use crate::shared::evolve::TableMapping;
 use crate::shared::sql::bookkeeping::{RowGroup, TABLES};
+use crate::shared::target::ShownGrants;
 
 const DISABLED_EVENTS: &str = "SELECT event_name FROM information_schema.events \
                                WHERE event_schema = DATABASE() AND status = 'DISABLED'";
@@ -188,20 +189,18 @@ impl SqlCutover<'_> {
 
         let mut rejected = Vec::new();
         for trigger in saved.iter().filter(|own| existing.iter().all(|it| it.name != own.name)) {
-            let SavedTrigger { name, definition, .. } = trigger;
-            let settings = trigger.session_settings();
-            writer.rows(&settings).await?;
+            let name = &trigger.name;
+            writer.rows(&trigger.session_settings()).await?;
             match self.create_trigger(&mut writer, trigger).await {
                 Ok(()) => self.log.say("trigger", &format!("{name} restored")),
                 Err(error) if error.cause == Cause::Connection => return Err(error.into()),
                 Err(error) => {
                     self.log.warn(&format!(
-                        "trigger {name} was not restored: {}. An administrator can create it with these statements",
+                        "trigger {name} was not restored: {}. An administrator can create it in the old \
+                         database with this script",
                         error.what
                     ));
-                    let script = format!("{settings};\n{definition}");
-                    let lines: Vec<_> = script.lines().map(str::to_owned).collect();
-                    self.log.operator.note(&indented(&lines));
+                    self.log.operator.note(&trigger.script());
                     rejected.push(Rejected::new(format!("trigger {name}"), true));
                 }
             }
@@ -209,8 +208,8 @@ impl SqlCutover<'_> {
         Ok(rejected)
     }
 
-    /// Creates a trigger with its own definer, or else with the user in place of an administrator.
-    /// MySQL 8 lets only a user with `SYSTEM_USER` name root.
+    /// Creates a trigger with its own definer. Highwater's user replaces root if it may not name root,
+    /// which in MySQL 8 needs `SYSTEM_USER`.
     async fn create_trigger(
         &self,
         writer: &mut WritableSession,
@@ -220,15 +219,20 @@ impl SqlCutover<'_> {
             Err(error) if error.cause == Cause::Denied => error,
             created => return created.map(drop),
         };
-        let Some(definition) = trigger.without_administrator() else { return Err(denial) };
+        let Some(definition) = trigger.without_root() else { return Err(denial) };
+
+        // The body may use any database, and MySQL checks the definer's rights only when it fires.
+        let folds_case = false;
+        let grants = ShownGrants::new(writer.rows("SHOW GRANTS").await?.concat(), folds_case);
+        if !grants.covers_all_databases() {
+            return Err(denial);
+        }
 
         writer.rows(&definition).await?;
         self.log.warn(&format!(
-            "trigger {} now runs with the rights of Highwater's user, who may not name its former definer. \
-             Keep that user, or drop the trigger and run as an administrator: {}; {}",
-            trigger.name,
-            trigger.session_settings(),
-            trigger.definition
+            "trigger {} now runs as Highwater's user, who may not name root as its definer. \
+             Keep that user and its privileges, or writes to {} will fail",
+            trigger.name, trigger.table
         ));
         Ok(())
     }

@@ -4,10 +4,10 @@
 use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use highwater_control::error::CommandError;
 use highwater_control::kind::Reversal;
+use highwater_control::text::safe;
 use highwater_verify::{Cause, Database, Engine};
 use serde::{Deserialize, Serialize};
 
-use crate::checks::privileges::MySqlAccount;
 use crate::checks::stored::document::StoredDocument;
 use crate::checks::stored::has_table;
 use crate::definitions::split_definer;
@@ -45,15 +45,27 @@ impl SavedTrigger {
         format!("SET sql_mode = {sql_mode}, collation_connection = {collation}")
     }
 
-    /// Returns the definition without its definer, if that is a built-in administrator such as root.
-    ///
-    /// The user who runs it becomes the definer. That could give any other account's trigger more rights.
-    pub(super) fn without_administrator(&self) -> Option<String> {
+    /// Returns the definition without its definer, if that is root. The user who runs it then becomes
+    /// the definer. Other definers are kept, because that user may have more rights than they do.
+    pub(super) fn without_root(&self) -> Option<String> {
         let (definer, definition) = split_definer(&self.definition)?;
         // Under ANSI_QUOTES, the definition has double quotes.
-        let definer = MySqlAccount::parse(&definer.replace(['`', '"'], ""));
-        definer.is_built_in().then_some(definition)
+        let is_root = definer.starts_with("`root`@") || definer.starts_with("\"root\"@");
+        is_root.then_some(definition)
     }
+
+    /// Returns a script for the `mysql` client that creates the trigger. Its lines are not indented and
+    /// keep their tabs, because they may be inside a string.
+    pub(super) fn script(&self) -> String {
+        let settings = self.session_settings();
+        let script = format!("{settings};\nDELIMITER ;;\n{}\n;;\nDELIMITER ;", self.definition);
+        script.lines().map(safe_with_tabs).collect::<Vec<_>>().join("\n")
+    }
+}
+
+/// Escapes every control character except the tab.
+fn safe_with_tabs(line: &str) -> String {
+    line.split('\t').map(safe).collect::<Vec<_>>().join("\t")
 }
 
 /// Reads the triggers that exist now.
@@ -115,12 +127,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_administrator_is_replaced_as_the_definer() {
+    fn only_root_is_replaced_as_the_definer() {
         const BODY: &str = "TRIGGER t BEFORE INSERT ON a FOR EACH ROW SET NEW.b = ' DEFINER=x'";
 
         for (definer, is_replaced) in [
             ("`root`@`localhost`", true),
             (r#""root"@"%""#, true),
+            ("`rds_app`@`%`", false),
             ("`rooter`@`%`", false),
             ("`shop`@`root`", false),
         ] {
@@ -133,7 +146,7 @@ mod tests {
                 definition: format!("CREATE DEFINER={definer} {BODY}"),
             };
             let expected = is_replaced.then(|| format!("CREATE {BODY}"));
-            assert_eq!(trigger.without_administrator(), expected, "{definer}");
+            assert_eq!(trigger.without_root(), expected, "{definer}");
         }
     }
 }

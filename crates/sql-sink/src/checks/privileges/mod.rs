@@ -29,7 +29,7 @@ use highwater_control::kind::{Difference, Impact};
 use highwater_database::WritableSession;
 use highwater_verify::{Cause, Database, Engine, Error, TableName};
 
-pub(crate) use self::mysql::{LoginState, MySqlAccount, writing_accounts};
+pub(crate) use self::mysql::{LoginState, writing_accounts};
 use crate::shared::settings::RoleMap;
 
 /// The number of fixes in one PostgreSQL transaction. Each holds a lock until the commit.

@@ -51,7 +51,7 @@ pub(crate) struct MySqlAccount {
 
 impl MySqlAccount {
     /// Parses `USER@HOST` or `'USER'@'HOST'`.
-    pub(crate) fn parse(text: &str) -> Self {
+    pub(super) fn parse(text: &str) -> Self {
         let inner = text.strip_prefix('\'').and_then(|text| text.strip_suffix('\''));
         let parts = inner.and_then(|it| it.rsplit_once("'@'")).or_else(|| text.rsplit_once('@'));
         let (user, host) = parts.unwrap_or((text, ""));
@@ -75,7 +75,7 @@ impl MySqlAccount {
     }
 
     /// Returns true for an account that comes with a server, or with a managed service.
-    pub(crate) fn is_built_in(&self) -> bool {
+    pub(super) fn is_built_in(&self) -> bool {
         let start = self.user.split('.').next().unwrap_or_default();
         matches!(start, "root" | "mysql" | "mariadb" | "debian-sys-maint")
             || [Service::Rds, Service::Azure, Service::CloudSql]

@@ -73,6 +73,13 @@ impl ShownGrants {
             && !self.has("SYSTEM_VARIABLES_ADMIN", "", "")
     }
 
+    /// Returns true if the user may read and write the tables of every database, and call their routines.
+    pub(crate) fn covers_all_databases(&self) -> bool {
+        ["SELECT", "INSERT", "UPDATE", "DELETE", "EXECUTE"]
+            .iter()
+            .all(|name| self.has(name, "", ""))
+    }
+
     /// Lists the kinds of which a database may have objects that the user does not see.
     pub(crate) fn hidden_kinds(&self, database: &str) -> impl Iterator<Item = GuardedKind> {
         // No database and no table has an empty name, so only a wider grant covers it.
