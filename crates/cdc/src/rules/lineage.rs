@@ -21,6 +21,7 @@ use super::followed::FollowedNames;
 use crate::decode::{ChangeEvent, Operation};
 use crate::generated::Inputs;
 use crate::schema::described_types::DescribedTypes;
+use crate::schema::internal::is_excluded;
 
 /// The cache key that is used instead of a table name for tombstone records, because a tombstone
 /// may not name its table.
@@ -176,7 +177,8 @@ impl Lineage {
 
         if !description.columns.is_empty() && DescribedTypes::precedes_reviews(&description) {
             let root = identity.parents.last().map_or(&name, |root| &root.table);
-            let columns = description.columns.iter().map(|column| column.name.clone());
+            let delivered = description.columns.iter().filter(|it| !is_excluded(&identity, it));
+            let columns = delivered.map(|column| column.name.clone());
             self.before_reviews.entry(root.clone()).or_default().extend(columns);
         }
 

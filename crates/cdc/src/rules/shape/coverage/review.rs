@@ -233,8 +233,10 @@ impl DestinationShape {
                 return Unreviewed::Table(wait);
             }
             // A rule has released the table, with the columns of its first description. Those that
-            // were added since then are later columns.
-            reviewed.extend(ancestry.first.columns.iter().map(|column| &column.name));
+            // were added since then, or that the source then excluded, are later columns.
+            let first = &ancestry.first;
+            let delivered = first.columns.iter().filter(|it| !is_excluded(&first.identity, it));
+            reviewed.extend(delivered.map(|column| &column.name));
         } else if let Some(name) =
             self.sensitive_name_in_replacement(lineage, table, &ancestry, &entries, &reviewed)
         {
@@ -275,6 +277,8 @@ impl DestinationShape {
             return Some(TableWait::Held);
         }
 
+        // A column that the source excludes counts too. Without a hold, nothing else would keep it
+        // back once the exclusion is removed.
         let rules = SensitiveRules::for_entries(entries);
         let mut columns = table.columns.iter().zip(&ancestry.columns);
         columns

@@ -312,17 +312,48 @@ fn a_review_releases_only_on_request_and_keeps_the_digest() {
     assert_eq!(released.digest(), shape.digest());
 }
 
-/// Returns `users` with a column `secret`, which the source excludes or else masks.
-fn users_with_hidden_secret(is_excluded: bool) -> TableDescription {
-    let mut users = table("1", "users", 1, "id email region secret");
-    users.identity.hidden.push(HiddenColumn {
-        id: Some("secret".into()),
-        name: "secret".into(),
-        position: Some(3),
+/// Lets the source exclude, or else mask, the table's last column.
+fn hide_last(mut table: TableDescription, is_excluded: bool) -> TableDescription {
+    let position = table.columns.len() - 1;
+    table.identity.hidden.push(HiddenColumn {
+        id: table.columns[position].id.clone(),
+        name: table.columns[position].name.clone(),
+        position: Some(position),
         is_excluded,
         ..HiddenColumn::default()
     });
-    users
+    table
+}
+
+fn users_with_hidden_secret(is_excluded: bool) -> TableDescription {
+    hide_last(table("1", "users", 1, "id email region secret"), is_excluded)
+}
+
+#[test]
+fn a_later_table_waits_for_a_sensitive_column_that_the_source_excludes() {
+    let leads = hide_last(table("2", "leads", 1, "id email"), true);
+    assert_eq!(sent(&reviewed(None, None), &[users(), leads]), "waits");
+}
+
+#[test]
+fn a_condition_does_not_release_a_column_that_the_source_excludes() {
+    let versions = [
+        users(),
+        hide_last(table("2", "leads", 1, "id tenant secret"), true),
+        table("2", "leads", 2, "id tenant secret"),
+    ];
+    let shape = reviewed(Some("hold"), Some("tenant = 'a'"));
+    assert_eq!(sent(&shape, &versions), "id tenant secret* (tenant)");
+}
+
+#[test]
+fn an_earlier_release_has_not_reviewed_a_column_that_the_source_excluded() {
+    let earlier = TableDescription { notes: None, ..users_with_hidden_secret(true) };
+    let versions = [earlier, table("1", "users", 2, "id email region secret")];
+    assert_eq!(
+        sent(&rules(&json!({ "new": "hold" })), &versions),
+        "id email* region secret* (region)"
+    );
 }
 
 #[test]

@@ -97,7 +97,7 @@ pub enum JsonResult {
     Json,
     /// Text, as from `->>` and `JSON_UNQUOTE`.
     Text,
-    /// The text of a scalar, as from `JSON_VALUE`.
+    /// Text in which a JSON null is NULL, as from `JSON_VALUE`.
     Scalar,
 }
 

@@ -89,7 +89,7 @@ fn remainders_members_and_elements_are_those_of_the_source() {
 }
 
 #[test]
-fn json_value_of_an_object_is_null_only_in_mariadb() {
+fn json_value_of_an_object_is_null_only_in_a_text_column() {
     for (declared, expected) in [("longtext", true), ("json", false)] {
         let shape = bind(MySql, declared, "json_value(a, '$.k') is null").unwrap();
         for value in [r#"{"k": {"l": 1}}"#, r#"{"k": []}"#] {
