@@ -1,7 +1,7 @@
 # The Highwater server. See docs/server/install.md.
 
 # The tag is the channel in rust-toolchain.toml. That file is not copied, because rustup would download its components.
-FROM rust:1.95.0-slim-bookworm AS build
+FROM rust:1.100.1-slim-bookworm AS build
 WORKDIR /src
 COPY Cargo.toml Cargo.lock ./
 COPY crates crates

@@ -23,7 +23,9 @@ pub struct Tls {
 
 impl Tls {
     pub(crate) fn connector(&self) -> Result<TlsConnector, Error> {
-        let config = ClientConfig::builder_with_provider(crypto::ring::default_provider().into())
+        #[expect(deprecated, reason = "the post-quantum provider would add aws-lc to every build")]
+        let provider = crypto::ring::default_provider();
+        let config = ClientConfig::builder_with_provider(provider.into())
             .with_safe_default_protocol_versions()
             .map_err(|error| Error::Tls(error.to_string()))?
             .with_root_certificates(self.roots()?);

@@ -82,7 +82,7 @@ impl Login {
     ) -> Result<Self, CommandError> {
         let invalid = |cause: String| invalid_url(role, &cause);
         check_files(&server_side_settings(url).map_err(invalid)?.keys, allowed)?;
-        let environment = |name: &str| Some(password.to_owned()).filter(|_| name == variable);
+        let environment = |name: &str| (name == variable).then(|| password.to_owned());
         let endpoint = Endpoint::new(role, url, &environment).map_err(invalid)?;
         let url = endpoint.url(true);
         let password = endpoint.part("password").to_owned();

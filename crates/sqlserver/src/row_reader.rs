@@ -161,7 +161,7 @@ impl SqlServerRows {
         let order = layout.order();
         match rows {
             RowChoice::Page { after, rows } => {
-                let top = Some(rows).filter(|_| is_sample || !order.is_empty());
+                let top = (is_sample || !order.is_empty()).then_some(rows);
                 let query = sql::chunk(&name, &list, &order, after, None, top);
                 let (count, last) = open.each(query, &mut deliver).await?;
                 let Some(last) = last.filter(|_| Some(count) == top) else { return Ok(None) };

@@ -33,7 +33,7 @@ impl MockRegistry {
         let asked = Arc::new(Mutex::new(Vec::new()));
         let log = Arc::clone(&asked);
         tokio::spawn(async move {
-            for number in 0.. {
+            for number in 0..usize::MAX {
                 let (tcp, _) = listener.accept().await.unwrap();
                 let answer = answers[number.min(answers.len() - 1)].clone();
                 let log = Arc::clone(&log);

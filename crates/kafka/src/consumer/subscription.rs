@@ -101,7 +101,7 @@ async fn partition_counts(
     let answer = cluster.persist(|| cluster.metadata(Some(&names))).await?;
     let counted = answer.topics.into_iter().filter_map(|topic| {
         let count = i32::try_from(topic.partitions.len()).ok()?;
-        Some((topic.name?, count)).filter(|_| count > 0)
+        (count > 0).then_some((topic.name?, count))
     });
     Ok(counted.collect())
 }

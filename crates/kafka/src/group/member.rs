@@ -2,7 +2,6 @@
 //!
 //! The member runs in its own task, so heartbeats continue while the code that uses it is busy.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -572,7 +571,7 @@ async fn keep_lease(
     settings: &MemberSettings,
     identity: &Identity,
     lease: &Lease,
-) -> Infallible {
+) -> ! {
     loop {
         sleep(settings.heartbeat_interval).await;
         if identity.member_id.is_empty() {

@@ -60,6 +60,7 @@ impl TransactionCoordinator {
     }
 
     /// Adds partitions to the transaction. The first partition opens it.
+    #[expect(clippy::result_large_err, reason = "a network request costs far more than the copy")]
     pub(crate) async fn add(
         &self,
         producer: Producer,

@@ -85,7 +85,7 @@ pub(crate) async fn server_log(session: &mut Connection) -> Result<ServerLog> {
     Ok(ServerLog {
         server: session.server.clone(),
         files,
-        gtids: Some(gtids(state.text(1))?).filter(|_| state.text(0) == "ON"),
+        gtids: (state.text(0) == "ON").then_some(gtids(state.text(1))?),
         history: gtids(state.text(2))?,
         purged,
         before_oldest,

@@ -6,7 +6,6 @@ mod logins;
 pub(crate) mod rule_catalog;
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -161,7 +160,7 @@ async fn repeat_query(
     query: &str,
     interval: Duration,
     report: &watch::Sender<Option<String>>,
-) -> Result<Infallible> {
+) -> Result<!> {
     let mut connection = logins.connect().await?;
     connection.query("SET sql_mode = DEFAULT, time_zone = DEFAULT").await?;
     loop {

@@ -72,7 +72,8 @@ fn parse_position(text: &str) -> Result<(Option<Location>, Option<Gtids>)> {
         return Ok((None, Some(gtids)));
     }
     let location = text.rsplit_once(':').and_then(|(file, offset)| {
-        Some(Location::new(file, offset.parse().ok()?)).filter(|_| !file.is_empty())
+        let offset = offset.parse().ok()?;
+        (!file.is_empty()).then(|| Location::new(file, offset))
     });
     let invalid = || MoveTarget::invalid(text, "FILE:POS, a GTID set, an RFC 3339 time");
     Ok((Some(location.ok_or_else(invalid)?), None))

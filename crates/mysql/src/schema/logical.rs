@@ -52,7 +52,7 @@ impl Column {
         let is_number = text.parse::<f64>().is_ok();
         let constant = match is_quoted && !is_number {
             true => literals(text).pop().filter(|_| text.starts_with('\'')),
-            false => Some(text.to_owned()).filter(|_| !is_expression),
+            false => (!is_expression).then(|| text.to_owned()),
         };
         let is_now = text.to_ascii_lowercase().starts_with("current_timestamp");
         self.default = match self.kind {

@@ -356,7 +356,7 @@ impl Tracker {
             },
         };
         let ddl = Ddl {
-            logged: Some(*text).filter(|_| !(has_hidden && *has_values)),
+            logged: (!(has_hidden && *has_values)).then_some(*text),
             change: described.change.as_ref(),
         };
         open.emit_schema_change(cx, &described.table, &ddl.statement(name), event);
@@ -388,8 +388,7 @@ impl Tracker {
         if change.is_some() || !is_withheld(cx, name) {
             let Statement { open, event, text, has_values } = statement;
             // The text may quote a value of a column that is hidden under the table's new name.
-            let logged =
-                Some(*text).filter(|_| !*has_values || cx.shared().options.columns.is_empty());
+            let logged = (!*has_values || cx.shared().options.columns.is_empty()).then_some(*text);
             let table = Table::without_columns(cx, name)?;
             let ddl = Ddl { logged, change: change.as_ref() };
             open.emit_schema_change(cx, &table, &ddl.statement(name), event);

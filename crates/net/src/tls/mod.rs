@@ -28,7 +28,12 @@ pub mod internal {
 }
 
 fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
+    Arc::new(ring_provider())
+}
+
+#[expect(deprecated, reason = "the post-quantum provider would add aws-lc to every build")]
+fn ring_provider() -> CryptoProvider {
+    ring::default_provider()
 }
 
 /// Makes `ring` the process's default `rustls` crypto provider.
@@ -37,5 +42,5 @@ fn provider() -> Arc<CryptoProvider> {
 /// the binary contains two providers.
 pub fn install_default_provider() {
     // An error means that a default is already installed.
-    let _ = ring::default_provider().install_default();
+    let _ = ring_provider().install_default();
 }

@@ -203,7 +203,7 @@ fn a_short_rsa_key_with_pss_is_named() {
 fn a_server_may_insist_on_p521_for_the_key_exchange() {
     let shown = Certificate::self_signed(&["db"]);
     for version in [&TLS12, &TLS13] {
-        let mut provider = ring::default_provider();
+        let mut provider = super::ring_provider();
         provider.kx_groups = vec![&P521];
         let server = ServerConfig::builder_with_provider(Arc::new(provider))
             .with_protocol_versions(&[version])

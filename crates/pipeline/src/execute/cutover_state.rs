@@ -1,6 +1,5 @@
 //! Keeps the progress of a cut-over in its pipeline's record.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use highwater_api::build;
@@ -82,10 +81,7 @@ fn merge_handover(state: &mut CutoverState, earlier: &CutoverState) {
 
 /// Removes the states of cut-overs that an operator has abandoned, and the entries of sinks that no
 /// longer stay behind, while `is_leader` returns true.
-pub(crate) async fn clear_abandoned(
-    context: Context<'_>,
-    is_leader: impl Fn() -> bool,
-) -> Infallible {
+pub(crate) async fn clear_abandoned(context: Context<'_>, is_leader: impl Fn() -> bool) -> ! {
     loop {
         tokio::time::sleep(TICK).await;
         if !is_leader() {

@@ -1,7 +1,6 @@
 //! Runs a [`SchemaJob`] on the leader for each running copy of an applied file.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
@@ -21,7 +20,7 @@ use crate::model::{Context, StoredConnector};
 const TICK: Duration = Duration::from_secs(1);
 
 /// Keeps the copies' schemas complete until the future is dropped, while `is_leader` returns true.
-pub(crate) async fn run(context: Context<'_>, is_leader: impl Fn() -> bool) -> Infallible {
+pub(crate) async fn run(context: Context<'_>, is_leader: impl Fn() -> bool) -> ! {
     let mut running = FuturesUnordered::new();
     let mut handles = BTreeMap::<String, AbortHandle>::new();
     let mut ticks = tokio::time::interval(TICK);

@@ -1,7 +1,6 @@
 //! Keeps the old database of each way back ready for the loss of the new one. Runs on the leader.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::time::Duration;
 
 use highwater_api::cutover::{CutoverStage, CutoverState};
@@ -26,7 +25,7 @@ const TIME_LIMIT: Duration = Duration::from_mins(2);
 const RETRY_PAUSE: Duration = Duration::from_mins(1);
 
 /// Runs until the future is dropped, while `is_leader` returns true.
-pub(crate) async fn run(context: Context<'_>, is_leader: impl Fn() -> bool) -> Infallible {
+pub(crate) async fn run(context: Context<'_>, is_leader: impl Fn() -> bool) -> ! {
     // The time of the next refresh, by a digest of the settings. `None` waits for other settings.
     let mut schedule = BTreeMap::<String, Option<Instant>>::new();
 

@@ -193,8 +193,7 @@ impl Fake {
         let pipeline = observed.pipelines.get(spec.name()).unwrap_or(&absent);
         let wanted = Wanted::of(context, &spec, pipeline.source.is_some())?;
         let changes = Changes::between(context, &wanted, pipeline, &observed)?;
-        let catalog = Some(catalog())
-            .filter(|_| changes.form.is_some_and(|it| it.schemes()[0] == "postgres"));
+        let catalog = changes.form.is_some_and(|it| it.schemes()[0] == "postgres").then(catalog);
         catalog.iter().try_for_each(|catalog| confirm(&wanted, &changes, catalog))?;
         let mut next = Self::default();
         next.add(kinds, &changes.source.after);

@@ -5,7 +5,6 @@
 //! action.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
 
@@ -76,7 +75,7 @@ struct RecordProgress {
 }
 
 /// Updates the records until the future is dropped, while `is_leader` returns true.
-pub(super) async fn run(context: Context<'_>, is_leader: impl Fn() -> bool) -> Infallible {
+pub(super) async fn run(context: Context<'_>, is_leader: impl Fn() -> bool) -> ! {
     let mut attempts = BTreeMap::<String, RecordProgress>::new();
     loop {
         tokio::time::sleep(TICK).await;

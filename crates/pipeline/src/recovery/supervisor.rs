@@ -1,7 +1,6 @@
 //! Finishes the stored recoveries, and begins those that a pipeline's policy permits.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
@@ -48,7 +47,7 @@ struct RecoverySchedule {
 /// Recovers pipelines, records their rules and finishes their schemas, until the future is dropped.
 /// `is_needed` returns `None` unless this server is the leader, and otherwise whether a task
 /// has failed or a record [`has_work`].
-pub async fn supervise(context: Context<'_>, is_needed: impl Fn() -> Option<bool>) -> Infallible {
+pub async fn supervise(context: Context<'_>, is_needed: impl Fn() -> Option<bool>) -> ! {
     tokio::select! {
         never = Box::pin(recover_all(context, &is_needed)) => never,
         never = Box::pin(recorder::run(context, || is_needed().is_some())) => never,
@@ -58,7 +57,7 @@ pub async fn supervise(context: Context<'_>, is_needed: impl Fn() -> Option<bool
     }
 }
 
-async fn recover_all(context: Context<'_>, is_needed: impl Fn() -> Option<bool>) -> Infallible {
+async fn recover_all(context: Context<'_>, is_needed: impl Fn() -> Option<bool>) -> ! {
     let mut running = FuturesUnordered::new();
     let mut attempts = BTreeMap::<String, RecoverySchedule>::new();
     let mut ticks = tokio::time::interval(TICK);

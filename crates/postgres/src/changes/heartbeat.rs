@@ -68,7 +68,7 @@ async fn repeat_query(
     query: &str,
     interval: Duration,
     report: &watch::Sender<Option<String>>,
-) -> Result<std::convert::Infallible, ConnectorError> {
+) -> Result<!, ConnectorError> {
     let catalog = Catalog::connect_lasting(&settings.login).await?;
     let default_settings = r#"SET search_path = "$user", public; SET row_security = on"#;
     catalog.statement("preparing the connection", default_settings).await?;

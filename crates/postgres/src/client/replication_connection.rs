@@ -138,8 +138,7 @@ impl Session {
             ("client_encoding", "UTF8"),
         ];
         // The server applies `options` first, so the session settings override it.
-        let options =
-            Some(("options", login.options.as_str())).filter(|_| !login.options.is_empty());
+        let options = (!login.options.is_empty()).then_some(("options", login.options.as_str()));
         let settings: Vec<_> = session_settings().collect();
         let parameters = parameters.into_iter().chain(options).chain(settings.iter().copied());
         let mut out = BytesMut::new();

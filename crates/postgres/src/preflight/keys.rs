@@ -47,18 +47,18 @@ pub(super) fn problems(
                 table.name
             );
             (what, format!("{}; {}", alter(output), alter(table)))
-        } else if let Some(column) = unpublished(inventory, output, own_key(output))
+        } else {
             // From release 18 on, the check of the replica identity reports this.
-            .filter(|_| !is_full(table) && inventory.version < 180_000)
-        {
+            if is_full(table) || inventory.version >= 180_000 {
+                return None;
+            }
+            let column = unpublished(inventory, output, own_key(output))?;
             let what = format!(
                 "the key of {} includes the generated column {}, which PostgreSQL publishes only from \
                  release 18 on, so its records have no key",
                 table.name, column.name
             );
             (what, alter(table))
-        } else {
-            return None;
         };
         let reason = "consumers cannot tell which row an UPDATE or DELETE changed";
         Some(Finding::new(Severity::Warning, code::KEY, what, reason, remedy))

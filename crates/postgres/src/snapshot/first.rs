@@ -568,7 +568,7 @@ impl FirstReader {
         self.record_progress(&current.table.name, through, delivery);
         delivery.flush(items);
         current.chunk = None;
-        self.current = Some(current).filter(|_| !is_last);
+        self.current = (!is_last).then_some(current);
         Ok(())
     }
 

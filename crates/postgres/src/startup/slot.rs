@@ -1,6 +1,5 @@
 //! Creates, awaits and drops replication slots.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use highwater_connector::{ConnectorError, ErrorKind, TaskStore};
@@ -92,7 +91,7 @@ async fn describe_blockers(catalog: &Catalog) -> String {
     open.join(", ")
 }
 
-async fn report_waiting(catalog: &Catalog, name: &str, store: &dyn TaskStore) -> Infallible {
+async fn report_waiting(catalog: &Catalog, name: &str, store: &dyn TaskStore) -> ! {
     loop {
         tokio::time::sleep(REPORT_INTERVAL).await;
         let cause = describe_blockers(catalog).await;

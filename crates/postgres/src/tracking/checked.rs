@@ -152,7 +152,7 @@ pub(crate) fn assign_legacy_ids(
     let root = table.map_or(oid, |table| inventory.root(table).oid);
     let in_root = |number: i16| match (table, live.iter().find(|column| column.number == number)) {
         (Some(table), Some(column)) => Some(inventory.number_in_root(table, column)),
-        _ => Some(number).filter(|_| root == oid),
+        _ => (root == oid).then_some(number),
     };
     for (column, number) in columns.iter_mut().zip(&numbers) {
         column.id = Some(match number.and_then(in_root) {

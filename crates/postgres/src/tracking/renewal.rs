@@ -47,7 +47,7 @@ impl Tracker {
         // While the connector streams, the catalog is ahead of the descriptions.
         let is_at_start = is_first || offset.state == State::Snapshot;
         let was_promoted = offset.timeline.is_some_and(|timeline| timeline > 1);
-        let point = Some(offset.lsn.sortable()).filter(|_| !offset.state.is_slotless());
+        let point = (!offset.state.is_slotless()).then(|| offset.lsn.sortable());
         // A description from after the offset's position belongs to a history that the server has lost.
         let is_lost =
             |it: &TableDescription| point.as_ref().is_some_and(|at| it.from_position > *at);

@@ -10,7 +10,6 @@ use highwater_testkit::{Authority, Certificate, KeyType, Oddity, PostgresServer,
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
@@ -329,7 +328,7 @@ async fn sslmode_is_ignored_on_a_unix_socket() {
 /// Starts a proxy that terminates TLS with its own certificate and opens a new TLS connection to
 /// the server. Returns its port.
 async fn man_in_the_middle(own: &Authority, trusted: &Authority, server: u16) -> u16 {
-    let provider = Arc::new(ring::default_provider());
+    let provider = Arc::new(highwater_testkit::crypto_provider());
     let here = own.server(&["127.0.0.1"]).server_config();
     let mut roots = RootCertStore::empty();
     roots.add(trusted.der()).unwrap();

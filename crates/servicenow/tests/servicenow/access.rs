@@ -122,7 +122,7 @@ async fn with_mutual_tls(world: &World, folder: &TempDir) -> u16 {
     });
     let mut roots = RootCertStore::empty();
     roots.add(client.cert_der()).unwrap();
-    let provider = Arc::new(tokio_rustls::rustls::crypto::ring::default_provider());
+    let provider = Arc::new(highwater_testkit::crypto_provider());
     let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone());
     let config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()

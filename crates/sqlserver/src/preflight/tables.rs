@@ -49,7 +49,7 @@ pub(crate) fn missing(
         names
     };
     // With several databases (`version_base` is not 0), a pattern may be meant for another one.
-    let include = Some(&settings.tables.include).filter(|_| settings.version_base == 0);
+    let include = (settings.version_base == 0).then_some(&settings.tables.include);
     let unmatched =
         |names: &[String]| include.map(|patterns| patterns.unmatched(names)).unwrap_or_default();
     let Database { name, user, .. } = database;

@@ -5,7 +5,6 @@
 //! connection takes a name. The latest claim in that topic wins.
 
 use std::collections::HashMap;
-use std::convert::Infallible;
 
 use highwater_kafka::{KafkaError, NewTopic, ReadRecord};
 use tokio::sync::{Mutex, oneshot};
@@ -16,7 +15,7 @@ use crate::source::log::{Log, Scan, TopicPartition};
 
 /// A connection's exclusive right to its consumer name. The right ends when a newer connection uses
 /// the same name.
-pub(crate) struct Lease(oneshot::Receiver<Infallible>);
+pub(crate) struct Lease(oneshot::Receiver<!>);
 
 /// Waits until another connection takes over the lease's consumer name, and returns the reason to
 /// close.
@@ -55,7 +54,7 @@ struct Holder {
     ///
     /// Any claim that is read before this one is older, so it does not close this connection.
     unread: Option<Uuid>,
-    lease: oneshot::Sender<Infallible>,
+    lease: oneshot::Sender<!>,
 }
 
 impl Leases {

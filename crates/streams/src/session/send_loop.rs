@@ -6,7 +6,6 @@
 //! therefore sent immediately, messages grow with the load, and no record waits long.
 
 use std::collections::HashMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use highwater_connector::TableDescription;
@@ -61,7 +60,7 @@ impl<'a> SendLoop<'a> {
         self.flush().await.err().unwrap_or(reason)
     }
 
-    async fn send_all(&mut self) -> Result<Infallible, CloseReason> {
+    async fn send_all(&mut self) -> Result<!, CloseReason> {
         let Session { group, context, start, admission, .. } = self.session;
         let mut pending = group.next(&self.session.reading().await?);
         admission.status.progress.lock().next = start.begin.offset;

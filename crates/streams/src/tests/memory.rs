@@ -219,7 +219,7 @@ impl Log for MemoryLog {
         }
 
         let take_one = |left: usize| left.checked_sub(1).filter(|_| at.topic == TRAIL);
-        if self.racing_purges.fetch_update(Ordering::SeqCst, Ordering::SeqCst, take_one).is_ok() {
+        if self.racing_purges.try_update(Ordering::SeqCst, Ordering::SeqCst, take_one).is_ok() {
             self.purge(TRAIL, self.start_offset(at).await? + 1);
         }
 

@@ -2,7 +2,6 @@
 //! the response. `OPTIONS` lists the methods, all responses are JSON, and a trailing slash is
 //! ignored.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use axum::Router;
@@ -71,7 +70,7 @@ pub(crate) async fn without_slash(mut routes: Router, mut request: Request) -> R
     if let Some(uri) = strip_trailing_slash(request.uri()) {
         *request.uri_mut() = uri;
     }
-    let answered: Result<Response, Infallible> = routes.call(request).await;
+    let answered: Result<Response, !> = routes.call(request).await;
     answered.unwrap_or_else(|never| match never {})
 }
 

@@ -28,7 +28,6 @@ mod schemas;
 mod snapshots;
 mod topics;
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use axum::extract::{FromRequestParts, Request, State};
@@ -56,9 +55,9 @@ type Answer<T = Value> = Result<Json<T>, Refusal>;
 pub struct Requester(pub Option<String>);
 
 impl<S: Sync> FromRequestParts<S> for Requester {
-    type Rejection = Infallible;
+    type Rejection = !;
 
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, !> {
         Ok(parts.extensions.get().cloned().unwrap_or_default())
     }
 }

@@ -28,8 +28,8 @@ impl RetentionProbe {
         self,
         pipeline: Option<Arc<SourcePipeline>>,
         status: watch::Sender<Status>,
-    ) -> std::convert::Infallible {
-        let Some(pipeline) = pipeline else { return std::future::pending().await };
+    ) -> ! {
+        let Some(pipeline) = pipeline else { std::future::pending::<!>().await };
         loop {
             let hold = self.query_source(&pipeline).await.map_err(|error| error.what);
             status.send_modify(|status| status.held = Some(Held::now(hold)));

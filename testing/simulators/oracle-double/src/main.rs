@@ -28,7 +28,7 @@ fn main() -> ExitCode {
     ExitCode::from(2)
 }
 
-fn serve(arguments: &[String]) -> Result<std::convert::Infallible, Box<dyn Error>> {
+fn serve(arguments: &[String]) -> Result<!, Box<dyn Error>> {
     let [folder, port, release] = arguments else { return Err(USAGE.into()) };
     let profile = match release.as_str() {
         "19" => Profile::V19,

@@ -8,9 +8,15 @@ use rcgen::{
     ExtendedKeyUsagePurpose, IsCa, KeyPair, SigningKey as _, date_time_ymd,
 };
 use tokio_rustls::rustls::ServerConfig;
-use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+
+/// Returns the `rustls` provider that Highwater uses.
+#[expect(deprecated, reason = "the post-quantum provider would add aws-lc to every build")]
+pub fn crypto_provider() -> CryptoProvider {
+    ring::default_provider()
+}
 
 /// A certificate with its private key.
 pub struct Certificate {
@@ -40,7 +46,7 @@ impl Certificate {
 
     /// Returns the configuration of a TLS server that presents this certificate and asks for none.
     pub fn server_config(&self) -> Arc<ServerConfig> {
-        let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let config = ServerConfig::builder_with_provider(Arc::new(crypto_provider()))
             .with_safe_default_protocol_versions()
             .expect("ring supports the default versions")
             .with_no_client_auth()

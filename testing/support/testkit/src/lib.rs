@@ -25,8 +25,10 @@ mod sqlserver;
 mod unusual_certificate;
 mod waiting;
 
-pub use certificate::{Authority, Certificate};
+pub use certificate::{Authority, Certificate, crypto_provider};
 pub use highwater::{HighwaterServer, free_port};
+// This dependency only selects features.
+use highwater_workspace_hack as _;
 pub use isolation::in_own_process;
 pub use kafka::KafkaNode;
 pub use postgres::PostgresServer;

@@ -24,7 +24,7 @@ impl Disk {
         let library = place.path().join("power_loss.so");
         let source = concat!(env!("CARGO_MANIFEST_DIR"), "/../power-loss/power_loss.c");
         let built = Command::new("cc")
-            .args(["-shared", "-fPIC", "-O1", "-Wall", "-Werror", "-o"])
+            .args(["-std=c23", "-shared", "-fPIC", "-O1", "-Wall", "-Werror", "-o"])
             .arg(&library)
             .args([source, "-ldl", "-lpthread"])
             .status()

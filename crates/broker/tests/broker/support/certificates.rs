@@ -9,7 +9,6 @@ use highwater_testkit::{Authority, Certificate};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::rustls::version::{TLS12, TLS13};
@@ -69,10 +68,11 @@ pub(crate) fn connector(ca: &Path, pair: Option<&Certificate>, only_12: bool) ->
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(ca).unwrap()).unwrap();
     let versions = if only_12 { vec![&TLS12] } else { vec![&TLS12, &TLS13] };
-    let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
-        .with_protocol_versions(&versions)
-        .unwrap()
-        .with_root_certificates(roots);
+    let builder =
+        ClientConfig::builder_with_provider(Arc::new(highwater_testkit::crypto_provider()))
+            .with_protocol_versions(&versions)
+            .unwrap()
+            .with_root_certificates(roots);
     let config = match pair {
         None => builder.with_no_client_auth(),
         Some(pair) => builder.with_client_auth_cert(vec![pair.cert_der()], pair.key_der()).unwrap(),

@@ -1,7 +1,6 @@
 //! Reads a pipeline file, prints its plan, and asks for consent.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::path::Path;
 use std::time::Duration;
 
@@ -191,9 +190,9 @@ async fn apply_once(
 }
 
 /// Prints what the source connector is waiting for while a change runs, at growing intervals. Never returns.
-async fn report_waiting(api: &dyn Server, request: &FileRequest) -> Infallible {
+async fn report_waiting(api: &dyn Server, request: &FileRequest) -> ! {
     let Ok(spec) = PipelineSpec::read(&request.text, &request.path) else {
-        return std::future::pending().await;
+        std::future::pending::<!>().await;
     };
     let mut pause = WAITING_INTERVAL;
 

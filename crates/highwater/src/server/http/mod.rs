@@ -9,7 +9,6 @@ pub(super) mod row_data;
 mod stall;
 
 use std::collections::HashMap;
-use std::convert::Infallible;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -106,7 +105,7 @@ impl Gate {
     async fn dispatch(&self, request: Request<Body>) -> Response {
         match self.component_routes.get().cloned() {
             Some(mut component_routes) => {
-                let answered: Result<Response, Infallible> = component_routes.call(request).await;
+                let answered: Result<Response, !> = component_routes.call(request).await;
                 answered.unwrap_or_else(|never| match never {})
             }
             None => self.readiness.refusal(),

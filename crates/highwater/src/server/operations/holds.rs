@@ -2,7 +2,6 @@
 //! the leader has stored the exclusion (rule U11). Such a task or stream is "held". Each server holds its own.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -87,7 +86,7 @@ impl<'a> ExclusionGuard<'a> {
     }
 
     /// Follows the files and the stored parts, until the future is dropped.
-    pub(crate) async fn follow(mut self) -> Infallible {
+    pub(crate) async fn follow(mut self) -> ! {
         let mut last_attempt = Instant::now();
         loop {
             tokio::time::sleep(TICK).await;

@@ -194,7 +194,7 @@ impl Operator for WarningLogger {
 }
 
 /// Runs recoveries while this server is the leader.
-pub(super) async fn supervise_recoveries(caller: &Caller) -> std::convert::Infallible {
+pub(super) async fn supervise_recoveries(caller: &Caller) -> ! {
     let api = LocalApi { caller, operator: &WarningLogger };
     let platform = LocalPlatform::new(caller);
     let Operations { kinds, host, worker, .. } = &*caller.operations;

@@ -196,7 +196,7 @@ impl OwnClient {
     }
 
     /// Applies the followed folder's pipeline files and runs recoveries, until the future is dropped.
-    pub(super) async fn supervise(&self) -> std::convert::Infallible {
+    pub(super) async fn supervise(&self) -> ! {
         tokio::join!(folder::follow(&self.0), lifecycle::supervise_recoveries(&self.0)).1
     }
 }

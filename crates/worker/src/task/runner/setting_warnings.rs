@@ -3,7 +3,6 @@
 //! A sink that encodes records itself ignores its source's settings for their format, and warns of
 //! those. Its warnings can therefore change with the source's configuration.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use highwater_cdc::source::internal::CodedWarning;
@@ -37,9 +36,9 @@ pub(super) async fn follow(
     sink: &SinkPipeline,
     shared: &Shared,
     status: &watch::Sender<Status>,
-) -> Infallible {
+) -> ! {
     if !sink.encodes_records() {
-        return std::future::pending().await;
+        std::future::pending::<!>().await;
     }
 
     let mut known = None;

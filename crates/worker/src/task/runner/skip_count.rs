@@ -1,6 +1,5 @@
 //! Stores the number of records that a task has skipped, so that it outlasts a restart.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use highwater_kafka::KafkaError;
@@ -48,7 +47,7 @@ impl<'a> StoredSkips<'a> {
         ended
     }
 
-    async fn follow(&mut self) -> Infallible {
+    async fn follow(&mut self) -> ! {
         loop {
             if self.update().await.is_ok() {
                 tokio::join!(self.meter.skipped.grown.notified(), sleep(WRITE_PAUSE));

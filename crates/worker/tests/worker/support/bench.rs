@@ -192,7 +192,7 @@ impl TestWorker {
 fn client() -> reqwest::Client {
     // reqwest needs a TLS provider even for plain HTTP. Installing fails only if one is already
     // installed.
-    let _ = tokio_rustls::rustls::crypto::ring::default_provider().install_default();
+    let _ = highwater_testkit::crypto_provider().install_default();
     reqwest::Client::builder().tls_certs_only([]).timeout(WAIT_TIMEOUT).build().unwrap()
 }
 

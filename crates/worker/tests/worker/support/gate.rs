@@ -49,7 +49,7 @@ impl Gate {
 
     async fn pass(&self) {
         let one_less = |left: usize| left.checked_sub(1);
-        if self.left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, one_less).is_err() {
+        if self.left.try_update(Ordering::SeqCst, Ordering::SeqCst, one_less).is_err() {
             self.reached.send_replace(true);
             std::future::pending::<()>().await;
         }

@@ -321,7 +321,7 @@ impl SourceConnector for Fake {
     fn claims(&self, config: &Config) -> Vec<Claim> {
         let slot = config.text("slot");
         let claim = Claim { key: "slot", what: format!("slot {slot} of the server") };
-        Some(claim).filter(|_| !slot.is_empty()).into_iter().collect()
+        (!slot.is_empty()).then_some(claim).into_iter().collect()
     }
 
     async fn hold(&self, _: &Config) -> Result<Option<Hold>, ConnectorError> {

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use highwater_oracle_double::{Double, ListenerConfig};
 use highwater_testkit::Certificate;
 use oracledb::ErrorKind;
-use tokio_rustls::rustls::crypto::ring;
 
 use crate::script::Script;
 use crate::{address, config, connect, failure, one, ora, profiles, start};
@@ -61,7 +60,7 @@ fn a_redirect_is_followed() {
 
 #[test]
 fn tls_serves_a_client_that_trusts_it() {
-    ring::default_provider().install_default().unwrap();
+    highwater_testkit::crypto_provider().install_default().unwrap();
     let folder = tempfile::tempdir().unwrap();
     let certificate = Certificate::self_signed(&["localhost"]);
     std::fs::write(folder.path().join("ewallet.pem"), &certificate.cert).unwrap();

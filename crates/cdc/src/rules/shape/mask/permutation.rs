@@ -9,6 +9,8 @@
 //! of one half of the symbols to the other half. A round can be undone, so no two texts get the
 //! same result.
 
+#![expect(clippy::single_range_in_vec_init, reason = "an alphabet is a list of ranges")]
+
 use std::ops::RangeInclusive;
 
 use ring::hmac;

@@ -78,8 +78,8 @@ type Entry = (i64, i64);
 fn has_only_true_entries_more(path: &Path, found: &[u8], rebuilt: &[u8], log: &[u8]) -> bool {
     let base: i64 = path.file_stem().unwrap().to_str().unwrap().parse().unwrap();
     let entries = |index: &[u8]| -> Vec<Entry> {
-        let entry = |bytes: &[u8]| (number(&bytes[..8]), base + number(&bytes[8..]));
-        index.chunks_exact(12).map(entry).collect()
+        let entry = |bytes: &[u8; 12]| (number(&bytes[..8]), base + number(&bytes[8..]));
+        index.as_chunks().0.iter().map(entry).collect()
     };
     let (found, rebuilt, reached) = (entries(found), entries(rebuilt), greatest(log));
     found.is_sorted_by(|one, next| one < next)
@@ -143,12 +143,12 @@ fn covers_what_is_left(
 }
 
 fn aborted(index: &[u8]) -> Vec<Aborted> {
-    let entry = |bytes: &[u8]| {
+    let entry = |bytes: &[u8; 34]| {
         let [producer, first, last, last_stable] =
             [2, 10, 18, 26].map(|at| number(&bytes[at..at + 8]));
         Aborted { producer, first, last, last_stable }
     };
-    index.chunks_exact(34).map(entry).collect()
+    index.as_chunks().0.iter().map(entry).collect()
 }
 
 struct Batch {
@@ -181,7 +181,9 @@ fn number(bytes: &[u8]) -> i64 {
 /// and 46 bytes per producer.
 fn without_times(mut snapshot: Vec<u8>) -> Vec<u8> {
     snapshot[2..6].fill(0);
-    snapshot[10..].chunks_exact_mut(46).for_each(|producer| producer[26..34].fill(0));
+    for producer in snapshot[10..].as_chunks_mut::<46>().0 {
+        producer[26..34].fill(0);
+    }
     snapshot
 }
 
