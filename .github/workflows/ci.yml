@@ -47,12 +47,5 @@ jobs:
         run: |
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
           git config --system --add safe.directory "$GITHUB_WORKSPACE/.git"
-      - uses: mamba-org/setup-micromamba@v2
-        with:
-          init-shell: none
-          generate-run-shell: false
-      - uses: actions/setup-node@v5
-        with:
-          node-version: 22
-      - run: rustup toolchain install
+      - uses: ./.github/actions/toolchains
       - run: ${{ matrix.command }}

@@ -71,6 +71,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: ./.github/actions/toolchains
       - run: packaging/clients.sh target/dist
       - uses: actions/upload-artifact@v6
         with:

@@ -40,7 +40,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - run: rustup toolchain install
+      - uses: ./.github/actions/toolchains
       - if: matrix.server == 'oracle'
         run: make test-oracle-docker
       - if: matrix.server == 'sqlserver'
