@@ -18,7 +18,7 @@ from pathlib import Path
 from testing.support.packages import python_with
 from testing.support.paths import REPOSITORY, target
 
-PACKAGES = ["ruff==0.17.8", "mypy==2.5.0"]
+PACKAGES = ["ruff==0.17.9", "mypy==2.5.0"]
 EXEMPT = Path("testing/lint/exempt.txt")
 SHEBANGS = {"python": re.compile(rb"#!.*\bpython3?\b"), "shell": re.compile(rb"#!.*\b(ba|da)?sh\b")}
 SUFFIXES = {".py": "python", ".sh": "shell", ".bash": "shell"}

@@ -14,7 +14,7 @@ import sys
 import tempfile
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 from urllib.parse import SplitResult
 
 from testing.support import processes
@@ -30,7 +30,6 @@ TIMEOUT = 180
 HOME = "/proc/self/cwd"
 
 Json = dict[str, Any]
-T = TypeVar("T")
 
 
 class Login(NamedTuple):
@@ -180,7 +179,7 @@ class Highwater:
 
         wait_until(f"connector {name} is stopped", is_stopped)
 
-    def wait_for_connector(self, name: str, what: str, condition: Callable[[], T]) -> T:
+    def wait_for_connector[T](self, name: str, what: str, condition: Callable[[], T]) -> T:
         """Waits like wait_until, but fails at once if the connector or one of its tasks fails."""
 
         def check() -> T:

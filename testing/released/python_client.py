@@ -15,9 +15,9 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Protocol
 
-from testing.e2e.libraries.programs import LIBRARY, PACKAGES, make_environment
+from testing.e2e.libraries.programs import LIBRARY, PACKAGES
 from testing.released.harness import Json, main, read_json, write_json
-from testing.support.packages import prepared
+from testing.support.packages import python_with
 from testing.support.paths import REPOSITORY
 
 PACKAGE = "highwater_client"
@@ -108,9 +108,8 @@ def record(release: Path) -> None:
 
 def enter_environment() -> None:
     """Restarts this script in the virtual environment of the library's tests, which has its dependencies."""
-    environment = Path(prepared("-".join(PACKAGES).replace("==", "-"), make_environment))
-    if not environment.samefile(sys.prefix):
-        python = str(environment / "bin/python")
+    python = python_with(PACKAGES)
+    if not Path(python).parents[1].samefile(sys.prefix):
         os.execve(python, [python, *sys.argv], os.environ | {"PYTHONPATH": f"{LIBRARY}:{REPOSITORY}"})
 
 

@@ -14,7 +14,7 @@ class Cost:
     seconds: float = 0.0
     cpu_seconds: float = 0.0
 
-    def __add__(self, other: "Cost") -> "Cost":
+    def __add__(self, other: Cost) -> Cost:
         return Cost(self.seconds + other.seconds, self.cpu_seconds + other.cpu_seconds)
 
 

@@ -34,7 +34,7 @@ class Progress:
     lock: threading.Lock = field(default_factory=threading.Lock)
 
     @classmethod
-    def load(cls, path: Path) -> "Progress":
+    def load(cls, path: Path) -> Progress:
         """Reads the record of an earlier run."""
         try:
             stored = json.loads(path.read_text())

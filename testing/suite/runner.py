@@ -88,7 +88,7 @@ class Result:
         if not failed and (has_ended_early or not (passed or skipped or may_be_empty)):
             self.check(False, f"exit code {code}, {passed} tests passed")
 
-    def include(self, other: "Result") -> None:
+    def include(self, other: Result) -> None:
         """Adds the result of commands that another thread ran for this part."""
         self.output += other.output
         self.passed += other.passed

@@ -46,7 +46,7 @@ Responder = Callable[[Request], int | Response]
 
 class Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
-    server: "Receiver"
+    server: Receiver
 
     def handle(self) -> None:
         # The sink closes connections when it times out or is killed.

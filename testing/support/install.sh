@@ -10,7 +10,6 @@ cd "$(dirname "$0")/../.."
 
 toolchain=$(sed -n 's/^channel = "\(.*\)"$/\1/p' rust-toolchain.toml)
 postgres_least=13
-java=openjdk-17-jdk-headless
 missing=()
 purpose=${1:-demo}
 
@@ -22,7 +21,14 @@ want() { # program package: asks for the package when the program is missing
     have "$1" || missing+=("$2")
 }
 
-have_python() { have python3 && python3 -c 'import sys; sys.exit(sys.version_info < (3, 9))'; }
+# Debian's and Ubuntu's own versions of these programs are too old, so they are only checked.
+require() { # name, least version, command that prints the version
+    local found
+    found=$("${@:3}" 2>/dev/null | grep -oE '[0-9]+(\.[0-9]+)*' | head -n 1) || true
+    printf '%s\n' "$2" "${found:-0}" | sort --version-sort --check=quiet && return 0
+    echo "Missing: $1 $2 or later as $3${found:+, which is now $found}. Install it, and put it first on PATH." >&2
+    exit 1
+}
 
 have_postgres() {
     local server version
@@ -35,10 +41,25 @@ have_postgres() {
 
 have_rust() { cargo --version 2>/dev/null | grep -qF "cargo $toolchain"; }
 
+require Python "$(cat .python-version)" python3 --version
+if is_for test servers; then
+    # The power-loss library is written in C23.
+    require GCC 16 cc -dumpversion
+fi
+if is_for test; then
+    # Debezium Engine is what tests and benches compare with (testing/support/servers/debezium), and Apache Kafka what
+    # they compare with and run on (testing/support/servers/kafka), with certificates of its own.
+    require Java 25 javac --version
+    require Maven 3.10 mvn --batch-mode --version
+fi
+if [ "${2:-}" = compat ] || is_for lint; then
+    # For the TypeScript client, and for kafkajs, which `make compat` runs.
+    require Node.js 26 node --version
+fi
+
 # The packages, by their names on Debian and Ubuntu. Some of the libraries are C (zstd, ring).
 want cc build-essential
 want make build-essential
-have_python || missing+=(python3)
 if ! is_for rust lint; then
     want kcat kcat
     want curl curl
@@ -49,16 +70,6 @@ if is_for test lint; then
     want c++ build-essential
     want pkg-config pkg-config
 fi
-if is_for test servers lint; then
-    # Other people's clients and the linters run in virtual environments.
-    python3 -c 'import ensurepip, venv' 2>/dev/null || missing+=(python3-venv)
-fi
-if is_for test; then
-    # Debezium Engine is what tests and benches compare with (testing/support/servers/debezium), and Apache Kafka what
-    # they compare with and run on (testing/support/servers/kafka), with certificates of its own.
-    want javac "$java"
-    want mvn maven
-fi
 if is_for test servers; then
     want openssl openssl
     PATH=$PATH:/usr/sbin want pgbouncer pgbouncer
@@ -67,9 +78,6 @@ if is_for test servers; then
     [ -e /usr/share/i18n/locales/ja_JP ] || missing+=(locales)
 fi
 if [ "${2:-}" = compat ] || is_for lint; then
-    # For the TypeScript client, and for kafkajs, which `make compat` runs.
-    want node nodejs
-    want npm npm
     want shellcheck shellcheck
 fi
 if is_for pgloader; then
@@ -127,8 +135,6 @@ install_packages() {
     local install=(as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends)
     echo "Installing $* ..."
     quietly as_root apt-get update
-    # Debian has no Java 17 from 13 on, but a later one, which does as well.
-    offered "$java" || set -- "${@/#$java/default-jdk-headless}"
     # The demo runs a server of its own: no cluster is to be made and started by the package.
     local hint=/etc/postgresql-common/createcluster.d/highwater-demo.conf
     if [[ " $* " == *" postgresql "* ]]; then
@@ -179,10 +185,4 @@ if ! have_rust; then
     echo "Installing Rust $toolchain ..."
     rustup toolchain install "$toolchain" --profile minimal --component rustfmt,clippy ||
         say_how_to_get_rust
-fi
-
-# The system's own Python cannot be made newer by apt-get, so this is said now and not half an hour into the tests.
-if { [ "${2:-}" = compat ] || is_for rust; } && ! python3 -c 'import sys; sys.exit(sys.version_info < (3, 11))'; then
-    echo "Missing: Python 3.11 or later as python3, as Debian 12 and Ubuntu 24.04 have it." >&2
-    exit 1
 fi

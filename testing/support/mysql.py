@@ -1,7 +1,5 @@
 """A throw-away MariaDB or MySQL from servers/mysql.sh, and its client program. MYSQL_RELEASE selects MySQL."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 from typing import IO

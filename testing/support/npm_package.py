@@ -7,13 +7,12 @@ from collections.abc import Iterable
 from functools import cache
 from pathlib import Path
 
-from testing.support.packages import node_modules, prepared, run
+from testing.support.packages import prepared, run
 from testing.support.paths import REPOSITORY
 
 SOURCE = Path(REPOSITORY, "clients", "typescript")
 IGNORED = shutil.ignore_patterns("node_modules", "dist", "build", "*.tgz")
 QUIET = ["--no-audit", "--no-fund", "--prefer-offline"]
-NODE_RELEASES = {"18": "18.20.8", "22": "22.24.0"}
 
 
 def digest(files: Iterable[Path]) -> str:
@@ -64,10 +63,3 @@ def application() -> Path:
 
     files = [*source_files(), Path(__file__).resolve()]
     return Path(prepared(f"typescript-{digest(files)}", make), "application").resolve()
-
-
-def node(major: str | None) -> str:
-    """Returns the path of a major version of Node, which is installed on first use. None selects the system's."""
-    if major is None:
-        return "node"
-    return str(Path(node_modules([f"node@{NODE_RELEASES[major]}"]), "node", "bin", "node").resolve())

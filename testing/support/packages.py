@@ -5,6 +5,7 @@ import os
 import shutil
 import subprocess
 import sys
+import sysconfig
 import tempfile
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -48,7 +49,9 @@ def python_with(packages: Sequence[str]) -> str:
         run("python3", "-m", "venv", "--copies", folder)
         run(Path(folder, "bin/python"), "-m", "pip", "install", "-q", "--disable-pip-version-check", *packages)
 
-    return os.path.join(prepared("+".join(packages).replace("==", "-"), make), "bin", "python")
+    # An environment keeps its interpreter, which may be too old for the scripts after an upgrade.
+    name = "+".join([f"python-{sysconfig.get_python_version()}", *packages]).replace("==", "-")
+    return os.path.join(prepared(name, make), "bin", "python")
 
 
 def node_modules(packages: Sequence[str]) -> str:

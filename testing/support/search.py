@@ -1,7 +1,5 @@
 """A throw-away Meilisearch or OpenSearch from servers/search.sh, and calls to its API."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import shutil

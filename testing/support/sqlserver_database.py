@@ -14,7 +14,7 @@ from testing.simulators.sqlserver.tds_double.server import ADMIN, ADMIN_PASSWORD
 from testing.support import processes
 from testing.support.packages import python_with
 
-PACKAGES = {"pymssql": "pymssql==2.4.8", "confluent_kafka": "confluent-kafka==2.16.1"}
+PACKAGES = {"pymssql": "pymssql==2.6.1", "confluent_kafka": "confluent-kafka==2.16.2"}
 CAPTURE, CAPTURE_PASSWORD = "highwater", "Capture-password-1"
 
 
@@ -46,7 +46,7 @@ class StatementError(RuntimeError):
 class Session:
     """One connection that commits each statement."""
 
-    def __init__(self, address: "Address", database: str) -> None:
+    def __init__(self, address: Address, database: str) -> None:
         self.driver = import_module("pymssql")
         login = {"user": address.user, "password": address.password, "database": database}
         self.connection = self.driver.connect(address.host, port=str(address.port), autocommit=True, **login)
@@ -95,7 +95,7 @@ class Address:
     password: str = ADMIN_PASSWORD
 
     @staticmethod
-    def parse(url: str) -> "Address":
+    def parse(url: str) -> Address:
         """Reads sqlserver://user:password@host:port. HW_SQLSERVER_PASSWORD can replace the password."""
         parts = urlsplit(url)
         password = unquote(parts.password or "") or os.environ.get("HW_SQLSERVER_PASSWORD")

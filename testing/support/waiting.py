@@ -3,17 +3,14 @@
 import os
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 from testing.support import sql_client
 
 # In seconds. Only a failing test waits this long.
 TIMEOUT = int(os.environ.get("HW_TIMEOUT", "180"))
 
-Found = TypeVar("Found")
 
-
-def wait_until(
+def wait_until[Found](
     what: str,
     condition: Callable[[], Found | None],
     seconds: float = TIMEOUT,

@@ -10,19 +10,16 @@ import weakref
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from threading import RLock
-from typing import Generic, TypeVar
 
 from .errors import CheckpointTaken, Error
 from .status import Status
 from .store import Scope
 
-T = TypeVar("T")
-
 NO_FORK = RLock()
 """Held during a short change that a child must inherit whole or not at all. A fork waits for it."""
 
-_HOOKS: dict[int, "weakref.WeakMethod[Callable[[], None]]"] = {}
-_CLAIMS: set["weakref.ref[Claim]"] = set()
+_HOOKS: dict[int, weakref.WeakMethod[Callable[[], None]]] = {}
+_CLAIMS: set[weakref.ref[Claim]] = set()
 # The parent's objects. Collecting one would run its cleanup, which can act on what the parent still uses.
 _INHERITED: list[object] = []
 
@@ -44,7 +41,7 @@ class Process:
             raise Error("store_failed", "the transaction belongs to the parent process; fork outside of it")
 
 
-class PerProcess(Generic[T]):
+class PerProcess[T]:
     """A value that each process creates for itself."""
 
     def __init__(self, create: Callable[[], T]) -> None:

@@ -24,7 +24,7 @@ class Column:
     id: str | None
     key: bool
 
-    def is_same(self, other: "Column") -> bool:
+    def is_same(self, other: Column) -> bool:
         """Compares by id, or by name if the source has no ids."""
         return self.id == other.id if self.id and other.id else self.name == other.name
 

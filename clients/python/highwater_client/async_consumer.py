@@ -29,7 +29,7 @@ class AsyncConsumer:
         self._claim = Claim(self._scope, self.status)
         self._progress: Progress | None = None
 
-    async def __aiter__(self) -> AsyncGenerator[Batch, None]:
+    async def __aiter__(self) -> AsyncGenerator[Batch]:
         """Yields the batches after the stored checkpoint, and reconnects as needed. It raises only final errors.
 
         Cancellation closes the connection and loses nothing: the next iteration starts at the checkpoint.
@@ -51,7 +51,7 @@ class AsyncConsumer:
         self._claim.require_free()
         await self._store.save(batch.checkpoint)
 
-    async def _follow(self, progress: Progress, require_holder: Callable[[], None]) -> AsyncGenerator[Batch, None]:
+    async def _follow(self, progress: Progress, require_holder: Callable[[], None]) -> AsyncGenerator[Batch]:
         # A child that keeps running its parent's event loop can resume after any await.
         require_holder()
         progress.confirm(await self._store.load(self._scope))

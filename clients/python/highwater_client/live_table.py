@@ -46,7 +46,7 @@ class LiveTable(Mapping[Hashable, Row]):
         table: str,
         *,
         where: RowFilter | None = None,
-        on_change: Callable[["LiveTable"], object] | None = None,
+        on_change: Callable[[LiveTable], object] | None = None,
         timeout: float | None = None,
     ) -> None:
         self.status = Status()
@@ -131,7 +131,7 @@ class LiveTable(Mapping[Hashable, Row]):
             finally:
                 thread.close()
 
-    def _own_lock(self) -> "Lock":
+    def _own_lock(self) -> Lock:
         self._adopt()
         return self._lock
 

@@ -37,7 +37,7 @@ export function textOf(value: unknown, name: string): string | undefined {
 
 /** Parses JSON. Safe integers become numbers, and all other numbers become `Decimal`s. */
 export function parseExact(json: string): Json {
-  // Before Node 21, a reviver cannot see a number's digits. So the Nth inexact number is replaced with N.5 first.
+  // In older browsers, a reviver cannot see a number's digits. So the Nth inexact number is replaced with N.5 first.
   const decimals: Decimal[] = [];
   const token = /"|-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?/g;
   let replaced = "";

@@ -5,8 +5,6 @@ gives the commit order, the GTIDs and the end positions. It also shows the state
 ledger row, which links the two.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections import defaultdict

@@ -9,8 +9,8 @@ from testing.demos.collect import end_of
 from testing.demos.demo import NAME, detail, say
 from testing.demos.replicate import shop
 from testing.demos.replicate.clients import Reader, Writer
-from testing.demos.replicate.engines import Engine
-from testing.demos.replicate.replication import SINK, SINK_SETTINGS, Replication, Target
+from testing.demos.replicate.engines import Engine, LakeFolder
+from testing.demos.replicate.replication import SINK, SINK_SETTINGS, Replication
 from testing.demos.replicate.transactions import AUDITED_AFTER, DURING_SNAPSHOT, Planner
 from testing.support.postgres import DATABASE
 from testing.support.server import build
@@ -25,7 +25,7 @@ WAITING_FOR_LOCK = {
 }
 
 
-class ShopReplication(Replication[Target]):
+class ShopReplication[Target: Engine | LakeFolder](Replication[Target]):
     """Runs the workload of transactions.py, whatever the target is."""
 
     def __init__(self, folder: str, broken: str, log: str, source: Engine, target: Target) -> None:

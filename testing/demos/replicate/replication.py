@@ -10,7 +10,7 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 # Importing engines has put these on the path.
 from testing.demos.collect import list_trail
@@ -39,10 +39,8 @@ Everything is up, and stays up until Ctrl-C:
 Try next, each in another terminal:
 """
 
-Target = TypeVar("Target", bound=Engine | LakeFolder)
 
-
-class Replication(ABC, Generic[Target]):
+class Replication[Target: Engine | LakeFolder](ABC):
     """One run, from the empty folder to the comparison."""
 
     # The processes that are killed after the snapshot, in this order.

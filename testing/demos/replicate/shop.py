@@ -158,7 +158,7 @@ class Copy:
             cells = [expressions.get(family(it), expressions["other"]).format(column) for column, it in columns.items()]
             select = ", ".join(f"coalesce({cell}, 'NULL')" for cell in cells)
             lines = self.engine.run(f"SELECT CONCAT_WS('|', {select}) FROM {self.schema}.{name}").splitlines()
-            tables[name] = [repr([*map(decode, line.split("|"), columns.values())]) for line in lines]
+            tables[name] = [repr([*map(decode, line.split("|"), columns.values(), strict=True)]) for line in lines]
         return tables
 
     def invariants(self) -> str:

@@ -13,7 +13,7 @@ from testing.support.packages import node_modules, python_with
 
 # The stream page's Python sample needs websockets.
 PACKAGES = ["playwright==1.66.1", "websockets==17.4"]
-AXE = "axe-core@4.14.1"
+AXE = "axe-core@4.14.2"
 TARGET_SIZE = ["wcag22aa"]
 WCAG_22_AA = ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", *TARGET_SIZE]
 AUDIT = """async (values) => {

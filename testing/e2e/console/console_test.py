@@ -78,7 +78,7 @@ class Shop:
         """Returns a column of the slot's row in pg_replication_slots."""
         return self.sql(f"SELECT {column} FROM pg_replication_slots WHERE slot_name = '{self.name}'")
 
-    def capture(self, server: Instance, settings: Mapping[str, str] | None = None) -> "Shop":
+    def capture(self, server: Instance, settings: Mapping[str, str] | None = None) -> Shop:
         """Creates the connector, and waits until its snapshot is complete."""
         server.create(self.name, self.config | dict(settings or {}))
         wait_until("the snapshot ends", lambda: server.offset(self.name).get("state") == "streaming")

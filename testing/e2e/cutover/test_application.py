@@ -1,6 +1,6 @@
 """Django and django-allauth run on their promoted, masked copy."""
 
-# suite: part=cutover/application full packages=django==5.2.20,django-allauth==65.21.1,psycopg[binary]==3.3.11
+# suite: part=cutover/application full packages=django==6.1.4,django-allauth==65.25.0,psycopg[binary]==3.3.11
 
 import subprocess
 import sys

@@ -1,6 +1,6 @@
 """`highwater replicate` into Iceberg from the SIMULATED SQL Server and Oracle."""
 
-# suite: part=iceberg/simulated full packages=pymssql==2.4.8,confluent-kafka==2.16.1 env=HW_SQLSERVER_URL=
+# suite: part=iceberg/simulated full packages=pymssql==2.6.1,confluent-kafka==2.16.2 env=HW_SQLSERVER_URL=
 
 from datetime import date, datetime
 from decimal import Decimal

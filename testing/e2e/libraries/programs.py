@@ -8,8 +8,8 @@ from pathlib import Path
 
 from testing.support.cargo import built_example
 from testing.support.paths import REPOSITORY
-from testing.support.packages import prepared, run
-from testing.support.npm_package import application, node
+from testing.support.packages import python_with, run
+from testing.support.npm_package import application
 
 HERE = Path(__file__).resolve().parent
 
@@ -22,17 +22,11 @@ def install():
     """Runs this script anew where the library is installed from its folder, and returns only in that run."""
     if "HIGHWATER_INSTALLED" in os.environ:
         return
-    python = os.path.join(prepared("-".join(PACKAGES).replace("==", "-"), make_environment), "bin", "python")
+    python = python_with(PACKAGES)
     with tempfile.TemporaryDirectory(prefix="highwater-library-") as folder:
         run(python, *INSTALL, "--no-deps", "--no-build-isolation", "--target", folder, str(LIBRARY))
         installed = {"PYTHONPATH": f"{folder}:{REPOSITORY}", "HIGHWATER_INSTALLED": "1"}
         sys.exit(subprocess.call([python, *sys.argv], env=os.environ | installed))
-
-
-def make_environment(folder):
-    """What the library and its tests need."""
-    run("python3", "-m", "venv", "--copies", folder)
-    run(os.path.join(folder, "bin", "python"), *INSTALL, *PACKAGES)
 
 
 def rust(example):
@@ -51,6 +45,6 @@ def python_asyncio(example):
 
 
 def typescript(example):
-    """The command of the compiled TypeScript example. HW_NODE selects a major version of Node."""
+    """The command of the compiled TypeScript example."""
     folder = "test" if example in ("probe", "live-probe", "unit") else "examples"
-    return [node(os.environ.get("HW_NODE")), application() / folder / f"{example}.js"]
+    return ["node", application() / folder / f"{example}.js"]

@@ -1,6 +1,5 @@
 """Feeds scripted records to the live tables of Python and TypeScript."""
 
-# suite: part=node18 only=TypeScript env=HW_NODE=18 full repeat
 
 import asyncio
 import queue

@@ -1,6 +1,5 @@
 """What the libraries make of messages."""
 
-# suite: part=node18 only=typescript env=HW_NODE=18 full repeat
 
 from decimal import Decimal
 

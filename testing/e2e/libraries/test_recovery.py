@@ -1,6 +1,5 @@
 """When the libraries connect again, and where they begin."""
 
-# suite: part=node18 only=typescript env=HW_NODE=18 full repeat
 
 import threading
 import time

@@ -18,7 +18,7 @@ from testing.e2e.libraries.programs import LIBRARY, python, rust, typescript
 from testing.e2e.libraries.shop import PATIENCE, opened
 from testing.e2e.libraries.sink import Printer, Sink
 from testing.support import processes
-from testing.support.npm_package import SOURCE, node
+from testing.support.npm_package import SOURCE
 from testing.support.waiting import wait_until
 
 # The `load` and `handle` that the samples leave to the reader. The log is the effect, so it also holds the position.
@@ -141,7 +141,7 @@ class Programs(unittest.TestCase):
             yield Printer(self.shop, f"{language.__name__}_follow", language("follow"))
         [in_python], [in_js] = (samples(WEBSOCKET_PAGE, it, self.shop.server.http) for it in ("python", "js"))
         yield Printer(self.shop, "python_sample", [sys.executable, "-c", in_python + PYTHON_MAIN])
-        yield Printer(self.shop, "javascript_sample", [node("22"), "-e", in_js + JAVASCRIPT_MAIN])
+        yield Printer(self.shop, "javascript_sample", ["node", "-e", in_js + JAVASCRIPT_MAIN])
 
     def interrupt_the_first_snapshot(self):
         shop, witness = self.shop, self.printers[0]

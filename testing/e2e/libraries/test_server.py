@@ -1,6 +1,5 @@
 """The libraries on the real server and real stores."""
 
-# suite: part=node18 only=typescript env=HW_NODE=18 full repeat
 # suite: part=libraries-asyncio only=asyncio full
 
 import base64

@@ -1,7 +1,6 @@
 """Checks that apply only to the TypeScript client. Building it also runs Biome and the compiler."""
 
 # suite: part=client-types static lint
-# suite: part=node18 only=typescript env=HW_NODE=18 full repeat
 
 import json
 import unittest

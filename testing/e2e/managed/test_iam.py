@@ -1,6 +1,6 @@
 """IAM logins for RDS and Aurora, through stand-ins that compare each token with the one of boto3."""
 
-# suite: part=managed/iam full packages=boto3==1.45.11
+# suite: part=managed/iam full packages=boto3==1.45.15
 
 import json
 import os

@@ -54,7 +54,7 @@ class Concern:
     acknowledgement: str = ""
 
     @staticmethod
-    def parse(concern: Any) -> Iterator["Concern"]:
+    def parse(concern: Any) -> Iterator[Concern]:
         """Yields each of a part's open warnings by itself, so that a real one does not excuse the others."""
         what = concern.get("what") or concern["sentence"]
         part, advice = concern.get("part") or "", concern.get("do") or ""

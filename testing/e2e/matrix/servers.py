@@ -6,7 +6,7 @@ from abc import ABC, abstractmethod
 from contextlib import ExitStack
 from functools import cached_property
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 from unittest import mock
 
 from testing.e2e.direct.gate import Gate
@@ -110,9 +110,6 @@ class OpenSearch(Search):
         return [hit["_source"] for hit in found["hits"]["hits"]]
 
 
-Store = TypeVar("Store", Redis, Search)
-
-
 class Servers:
     """The servers of one pipeline's destinations."""
 
@@ -146,7 +143,7 @@ class Servers:
     def opensearch(self) -> Search:
         return self._allow(OpenSearch(self.stack, search.OpenSearch()))
 
-    def _allow(self, store: Store) -> Store:
+    def _allow[Store: (Redis, Search)](self, store: Store) -> Store:
         self._store_urls.append(store.url)
         return store
 

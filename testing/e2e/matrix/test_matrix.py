@@ -1,11 +1,11 @@
 """Runs the cells, and shows that a damaged destination fails its cell."""
 
-# suite: part=matrix/selection only=.Selection. system timeout=3600 packages=pymssql==2.4.8
+# suite: part=matrix/selection only=.Selection. system timeout=3600 packages=pymssql==2.6.1
 # suite: part=matrix/postgres only=.test_postgres full alone env=HW_RELEASE=1 timeout=7200
 # suite: part=matrix/mariadb only=.test_mariadb full alone env=HW_RELEASE=1 timeout=7200
 # suite: part=matrix/mysql only=.test_mysql full alone env=HW_RELEASE=1 timeout=7200
 # suite: part=matrix/oracle only=.test_oracle full alone env=HW_RELEASE=1 timeout=7200
-# suite: part=matrix/sqlserver only=.test_sqlserver full alone env=HW_RELEASE=1 timeout=7200 packages=pymssql==2.4.8
+# suite: part=matrix/sqlserver only=.test_sqlserver full alone env=HW_RELEASE=1 timeout=7200 packages=pymssql==2.6.1
 # suite: part=matrix/servicenow only=.test_servicenow full alone env=HW_RELEASE=1 timeout=7200
 # suite: part=matrix/damage full
 

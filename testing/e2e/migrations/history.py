@@ -51,7 +51,7 @@ class History:
         return "\n".join([" ".join(f"{key}={value}" for key, value in vars(self.setup).items()), *self.steps])
 
     @staticmethod
-    def parse(text: str) -> "History":
+    def parse(text: str) -> History:
         """Reads the form that `str` gives. Steps may also be separated by semicolons."""
         header, *steps = filter(None, map(str.strip, text.replace(";", "\n").splitlines()))
         return History(Setup(**dict(pair.split("=") for pair in header.split())), tuple(steps))

@@ -52,7 +52,7 @@ class Table:
     name: str
     columns: list[Column]
     is_partitioned: bool = False
-    parent: "Table | None" = None
+    parent: Table | None = None
     # The range that the table's ids are in, counted in RANGE_SIZE.
     range: int = 0
 

@@ -189,5 +189,5 @@ if __name__ == "__main__":
     if not (URL and USER and PASSWORD):
         sys.exit("HW_ORACLE_PASSWORD=… make test-oracle-server URL=host:port/service ORACLE_USER=name [PDB=name]")
     if sys.argv[1:] != ["with-driver"]:
-        sys.exit(subprocess.call([packages.python_with(["oracledb==26.1.0"]), __file__, "with-driver"]))
+        sys.exit(subprocess.call([packages.python_with(["oracledb==26.2.0"]), __file__, "with-driver"]))
     main()

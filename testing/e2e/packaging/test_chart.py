@@ -48,7 +48,7 @@ def helm(command: list[str], values: dict) -> subprocess.CompletedProcess[str]:
 
 def parse(text: str) -> list[Manifest]:
     program = "import json, sys, yaml; json.dump(list(yaml.safe_load_all(sys.stdin)), sys.stdout)"
-    return json.loads(run(python_with(["PyYAML==6.0.3"]), "-c", program, input=text))
+    return json.loads(run(python_with(["PyYAML==6.0.5"]), "-c", program, input=text))
 
 
 def render(values: dict) -> list[Manifest]:

@@ -40,7 +40,7 @@ def services() -> dict:
     """Returns the services of compose.yaml."""
     program = "import json, sys, yaml; json.dump(yaml.safe_load(sys.stdin), sys.stdout)"
     compose = (REPOSITORY / "compose.yaml").read_text()
-    return json.loads(run(python_with(["PyYAML==6.0.3"]), "-c", program, input=compose))["services"]
+    return json.loads(run(python_with(["PyYAML==6.0.5"]), "-c", program, input=compose))["services"]
 
 
 IMAGE_ENVIRONMENT = dict(line.split("=", 1) for line in instructions("ENV"))

@@ -92,7 +92,7 @@ def check(container: Container, report: FailureReport) -> None:
 def main() -> int:
     """Starts the container, checks it and removes it."""
     if not find_spec("oracledb"):
-        python = packages.python_with(["oracledb==26.1.0"])
+        python = packages.python_with(["oracledb==26.2.0"])
         os.execv(python, [python, *sys.orig_argv[1:]])
 
     report = FailureReport("oracle")

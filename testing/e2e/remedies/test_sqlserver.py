@@ -3,7 +3,7 @@
 The tests of a class share one double. Each has its own database, which is named after the test.
 """
 
-# suite: packages=pymssql==2.4.8,confluent-kafka==2.16.1 full
+# suite: packages=pymssql==2.6.1,confluent-kafka==2.16.2 full
 
 import json
 import re

@@ -27,7 +27,7 @@ class Rules:
     has_key: bool = True
 
     @classmethod
-    def of(cls, table: str, columns: str, **rules: Any) -> "Rules":
+    def of(cls, table: str, columns: str, **rules: Any) -> Rules:
         return cls(table, {name: name for name in columns.split()}, **rules)
 
     def sent(self) -> dict[str, str]:
@@ -128,7 +128,7 @@ class ShapedCopies(ShopTest):
             operands["region"] += ' COLLATE "C"' if self.is_postgres else " COLLATE utf8mb4_nopad_bin"
         query = select([rules.names[column] for column in rules.sent()], rules.table)
         rows = split(self.change(f"{query} WHERE {rules.where.format_map(operands) or 'true'}"))
-        return sorted(list(map(masked, rules.sent(), row)) for row in rows)
+        return sorted(list(map(masked, rules.sent(), row, strict=True)) for row in rows)
 
     def check(self) -> None:
         """Expects `verify` to succeed, and every copy to have exactly the reference's rows and columns."""

@@ -45,14 +45,14 @@ class Replica:
                 names = {action["from"]: action["to"]}
                 self.tables[table] = [{names.get(it, it): row[it] for it in row} for row in self.tables[table]]
 
-    def post(self, records: list[Any]) -> "Replica":
+    def post(self, records: list[Any]) -> Replica:
         """Applies a webhook's records, each of them once."""
         for record in {record["id"]: record for record in records}.values():
             value = record["value"]
             self.apply(OPERATIONS.get(value["op"], value["op"].upper()), value["source"]["table"], value)
         return self
 
-    def read(self, url: str, until: Row) -> "Replica":
+    def read(self, url: str, until: Row) -> Replica:
         """Applies a stream's records, up to the one that inserts the row `until`."""
         with closing(WebSocket(url)) as socket:
             for record in (record for message in socket.messages() for record in json.loads(message)):

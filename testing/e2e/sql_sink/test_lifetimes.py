@@ -1,6 +1,6 @@
 """What a sink keeps across its restarts, and what ends with it."""
 
-# suite: packages=confluent-kafka==2.16.1 full
+# suite: packages=confluent-kafka==2.16.2 full
 
 import json
 import socket

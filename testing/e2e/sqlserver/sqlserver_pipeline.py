@@ -5,13 +5,12 @@ import os
 import subprocess
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from testing.support.rest import RestClient
 from testing.support.server import Server
 from testing.support.waiting import wait_until
 
-Found = TypeVar("Found")
 TIMEOUT = int(os.environ.get("COMPAT_TIMEOUT", "120"))
 
 
@@ -56,7 +55,7 @@ class Connector:
         """Waits until the connector has failed, and returns its error."""
         return str(wait_until(f"{self.name} fails", self.error, TIMEOUT))
 
-    def wait(self, what: str, condition: Callable[[], Found]) -> Found:
+    def wait[Found](self, what: str, condition: Callable[[], Found]) -> Found:
         """Waits for a condition, and raises the connector's error if it fails first."""
 
         def checked() -> Found:

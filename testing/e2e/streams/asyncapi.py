@@ -19,7 +19,7 @@ from testing.support.websocket import WebSocket
 HERE = pathlib.Path(__file__).resolve().parent
 
 # The parser fails where npm gives it another copy of ajv than its plugins have.
-PACKAGES = ["@asyncapi/parser@3.4.0", "ajv@8"]
+PACKAGES = ["@asyncapi/parser@3.6.6", "ajv@8"]
 FURTHER = ["primaryKeys", "catalog", "schema", "table", "currentTs", "currentTsMicroSecs", "opTsMicroSecs"]
 STREAMS = {
     "plain": {},

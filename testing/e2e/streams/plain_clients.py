@@ -9,7 +9,7 @@ import yaml
 from testing.e2e.streams.printing import outcomes
 
 HERE = pathlib.Path(__file__).resolve().parent
-WS = ["ws@8.18.0"]
+WS = ["ws@8.23.4"]
 
 
 def node(program):

@@ -14,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from testing.support import packages
 
 # The last websockets that takes the arguments of generated clients.
-PACKAGES = ["websockets==13.1", "confluent-kafka==2.16.1", "requests==2.32.3", "PyYAML==6.0.2"]
+PACKAGES = ["websockets==13.1", "confluent-kafka==2.16.2", "requests==2.34.2", "PyYAML==6.0.5"]
 # Those that look at the clock do not run beside those that take the whole machine.
 ROUNDS = [["slow_reader", "large", "cluster", "resuming"], ["idle", "conformance", "access", "plain_clients", "handshake"]]
 AT_ONCE = 3

@@ -51,7 +51,7 @@ class Schema:
     name: str
 
     @staticmethod
-    def create(engine: str) -> "Schema":
+    def create(engine: str) -> Schema:
         name = f"db{next(NUMBERS)}"
         Schema(engine, "postgres" if engine == "postgres" else "").run(f"CREATE DATABASE {name}")
         return Schema(engine, name)

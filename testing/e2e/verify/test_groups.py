@@ -145,7 +145,7 @@ class Groups(unittest.TestCase):
                 names = ['"Twin"' if engine == "postgres" else "Twin", "twin"]
                 fill = "CREATE TABLE {0} (id int PRIMARY KEY); INSERT INTO {0} VALUES ({1});"
                 for schema, values in zip(schemas, [(1, 2), (2, 1)], strict=True):
-                    schema.run("".join(map(fill.format, names, values)))
+                    schema.run("".join(map(fill.format, names, values, strict=True)))
                 results = verify(*(schema.url() for schema in schemas))
                 self.assertEqual(list(results.values()), ["different", "different"])
 

@@ -7,14 +7,13 @@ where RECORD holds a call with its answers on each line (see connect.py).
 """
 
 import json
-import os
 import re
 import subprocess
 import sys
 from collections import Counter
 
 # The validator that openapis.org lists for Python; it brings that of JSON schemas.
-VALIDATOR = "openapi-spec-validator==0.7.2"
+VALIDATOR = "openapi-spec-validator==0.9.0"
 # The server reads no longer line.
 LONGEST = 32_000
 # More of one kind say no more.
@@ -25,12 +24,7 @@ def check(document, record):
     """Runs this file where its validator is; whether everything is right."""
     from testing.support import packages
 
-    def make(folder):
-        packages.run("python3", "-m", "venv", "--copies", folder)
-        packages.run(os.path.join(folder, "bin", "python"), "-m", "pip", "install", "-q", "--disable-pip-version-check", VALIDATOR)
-
-    folder = packages.prepared(VALIDATOR.replace("==", "-"), make)
-    return subprocess.run([os.path.join(folder, "bin", "python"), __file__, document, record], check=False).returncode == 0
+    return subprocess.run([packages.python_with([VALIDATOR]), __file__, document, record], check=False).returncode == 0
 
 
 def operation_of(document, method, path):

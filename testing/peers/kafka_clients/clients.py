@@ -14,9 +14,9 @@ from testing.support.packages import node_modules, python_with, run
 HERE = os.path.dirname(os.path.abspath(__file__))
 
 PYTHON = {
-    "confluent-kafka-python": ("confluent_kafka_client.py", ["confluent-kafka==2.16.1"]),
-    "kafka-python": ("kafka_python_client.py", ["kafka-python==3.0.12", "lz4", "python-snappy", "zstandard"]),
-    "aiokafka": ("aiokafka_client.py", ["aiokafka==0.14.0", "cramjam"]),
+    "confluent-kafka-python": ("confluent_kafka_client.py", ["confluent-kafka==2.16.2"]),
+    "kafka-python": ("kafka_python_client.py", ["kafka-python==3.0.13", "lz4", "python-snappy", "zstandard"]),
+    "aiokafka": ("aiokafka_client.py", ["aiokafka==0.15.0", "cramjam"]),
 }
 NODE = {"kafkajs": ("kafkajs_client.js", ["kafkajs@2.2.4", "kafkajs-snappy@1.1.0"])}
 

@@ -28,8 +28,8 @@ def build():
 
 def commands():
     """The tests of each driver, which is fetched the first time."""
-    yield [python_with(["oracledb==26.1.0"]), os.path.join(HERE, "python_driver.py")]
-    modules = node_modules(["oracledb@26.0.0"])
+    yield [python_with(["oracledb==26.2.0"]), os.path.join(HERE, "python_driver.py")]
+    modules = node_modules(["oracledb@26.2.0"])
     yield ["env", f"NODE_PATH={modules}", "node", "--test-reporter=spec", os.path.join(HERE, "node_driver.js")]
 
 

@@ -13,7 +13,6 @@ from pathlib import Path
 from testing.released.harness import Highwater, main
 from testing.released.pipelines.site import (
     SINK,
-    Origin,
     SiteWith,
     compare,
     keep_records,
@@ -23,6 +22,7 @@ from testing.released.pipelines.site import (
 )
 from testing.released.resume import offset_record, read_topic
 from testing.released.sinks import TRAIL, facts
+from testing.released.sql_sources import MySqlSource, PostgresSource
 from testing.support.waiting import wait_until
 
 FIXTURE = "direct.tar.gz"
@@ -46,7 +46,7 @@ HALTED = "pg_stat_activity WHERE wait_event = 'PgSleep'"
 CHANGES = "DELETE FROM {0} WHERE id = 1; UPDATE {0} SET note = 'new' WHERE id = 2; INSERT INTO {0} VALUES (0, 'new')"
 
 
-def has_key(site: SiteWith[Origin], table: str) -> bool:
+def has_key[Origin: PostgresSource | MySqlSource](site: SiteWith[Origin], table: str) -> bool:
     """Returns whether a copy has a primary key."""
     return bool(site.target.rows("conname", f"pg_constraint WHERE conrelid = '{table}'::regclass AND contype = 'p'"))
 

@@ -10,7 +10,6 @@ import re
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, chdir, contextmanager
 from pathlib import Path
-from typing import Generic, TypeVar
 from urllib.parse import quote
 
 from testing.released.harness import HOME, Highwater, Json, pack, temporary_server, unpack
@@ -26,8 +25,6 @@ from testing.support.postgres import ADMIN, ADMIN_PASSWORD, Postgres
 SINK = f"{TRAIL}-sink"
 LAKE = "lake"
 LAKE_DESTINATION = {"url": f"iceberg:{HOME}/{LAKE}", "settings": {"iceberg.commit.interval.ms": "200"}}
-
-Origin = TypeVar("Origin", bound=PostgresSource | MySqlSource)
 
 
 def start_server(server: Highwater, settings: str = "") -> None:
@@ -124,7 +121,7 @@ class TargetWithSchemas(Target):
             yield f"UPDATE public.highwater_tables SET source_name = {replaced};"
 
 
-class SiteWith(Generic[Origin]):
+class SiteWith[Origin: PostgresSource | MySqlSource]:
     """The server, the source database with its tables, and the target database in PostgreSQL."""
 
     def __init__(self, server: Highwater, cleanup: ExitStack, source: Origin, tables: list[str]) -> None:
@@ -194,7 +191,9 @@ Site = SiteWith[PinnedPostgresSource]
 
 
 @contextmanager
-def site_with(start_source: Callable[[str, Path, ExitStack], Origin], tables: list[str]) -> Iterator[SiteWith[Origin]]:
+def site_with[Origin: PostgresSource | MySqlSource](
+    start_source: Callable[[str, Path, ExitStack], Origin], tables: list[str]
+) -> Iterator[SiteWith[Origin]]:
     """Yields a site whose server is not started yet."""
     with temporary_server(LOGIN) as server, ExitStack() as cleanup:
         site = SiteWith(server, cleanup, start_source(TRAIL, server.folder, cleanup), tables)

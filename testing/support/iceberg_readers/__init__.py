@@ -16,8 +16,8 @@ from typing import Any
 
 from testing.support.packages import python_with
 
-PYICEBERG = ("pyiceberg==0.12.0", "pyarrow==22.0.0")
-PACKAGES = {"pyiceberg": PYICEBERG, "polars": (*PYICEBERG, "polars==2.2.0"), "clickhouse": ("chdb==4.5.1",)}
+PYICEBERG = ("pyiceberg==0.12.0", "pyarrow==27.0.0")
+PACKAGES = {"pyiceberg": PYICEBERG, "polars": (*PYICEBERG, "polars==2.2.0"), "clickhouse": ("chdb==4.6.0",)}
 PLACEHOLDER = "_hw_unused_"
 
 Row = dict[str, Any]

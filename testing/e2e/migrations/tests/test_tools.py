@@ -18,7 +18,7 @@ from testing.e2e.verify.engines import TIMEOUT
 from testing.support.packages import python_with
 from testing.support.waiting import wait_until
 
-PACKAGES = ["django==5.2.20", "alembic==1.20.1", "sqlalchemy==2.1.10", "psycopg[binary]==3.3.11", "pymysql==1.2.4"]
+PACKAGES = ["django==6.1.4", "alembic==1.21.0", "sqlalchemy==2.1.11", "psycopg[binary]==3.3.11", "pymysql==1.2.4"]
 HERE = Path(__file__).parent
 WRITTEN = ("shop_customer", "shop_order", "shop_invoice", "auth_user", "auth_group", "account", "event", "history")
 NUMBERS = itertools.count(1000)

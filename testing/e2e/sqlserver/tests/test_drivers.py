@@ -83,5 +83,5 @@ class Drivers(unittest.TestCase):
         self.run_program(*JAVA, "-cp", classpath(), HERE / "drivers" / "ReadTypes.java")
 
     def test_tedious(self):
-        modules = node_modules(["tedious@19.2.2"])
+        modules = node_modules(["tedious@20.6.0"])
         self.run_program("node", HERE / "drivers" / "read_types.js", is_exact=False, NODE_PATH=modules)

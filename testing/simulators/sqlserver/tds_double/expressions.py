@@ -44,14 +44,14 @@ class Value:
     get: Getter
     is_nullable: bool = True
 
-    def map(self, kind: Type, function: Callable[[Any], Any]) -> "Value":
+    def map(self, kind: Type, function: Callable[[Any], Any]) -> Value:
         """Applies a function to values that are not NULL."""
         get = self.get
         if function is unchanged:
             return Value(kind, get)
         return Value(kind, lambda: None if (value := get()) is None else function(value))
 
-    def to(self, kind: Type, is_explicit: bool = False, style: int | None = None) -> "Value":
+    def to(self, kind: Type, is_explicit: bool = False, style: int | None = None) -> Value:
         return self.map(kind, converter(self.type, kind, is_explicit, style))
 
     def ordered(self) -> Getter:
@@ -88,8 +88,8 @@ class Scope:
     """The names that an expression can use. `used` lists the columns that were resolved here."""
 
     context: Context
-    plan: Callable[[Select, "Scope"], tuple[list[Column], Callable[[], Iterator[Row]]]]
-    parent: "Scope | None" = None
+    plan: Callable[[Select, Scope], tuple[list[Column], Callable[[], Iterator[Row]]]]
+    parent: Scope | None = None
     named: dict[str, Select] = field(default_factory=dict)
     sources: list[Source] = field(default_factory=list)
     used: list[tuple[Source, int]] = field(default_factory=list)

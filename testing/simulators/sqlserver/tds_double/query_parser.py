@@ -4,14 +4,13 @@ import re
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from decimal import Decimal
-from typing import Any, TypeVar
+from typing import Any
 
 from .convert import fit_text
 from .errors import SqlError
 from .sqltypes import FLOAT, INT, MAX, NULL, Type, declared
 
 Node = tuple[Any, ...]
-Item = TypeVar("Item")
 TOKEN = re.compile(
     r"""(?:\s+|--[^\n]*|/\*.*?\*/)*(?:(?P<string>[Nn]?'(?:[^']+|'')*+')|(?P<quoted>\[(?:[^\]]|\]\])*\]|"(?:[^"]|"")*")
     |(?P<hex>0[xX][0-9a-fA-F]*)|(?P<number>(?:\d+\.?\d*|\.\d+)(?:[eE][+-]?\d+)?)|(?P<variable>@[\w@$#]+)
@@ -57,8 +56,8 @@ class Select:
     where: Node | None = None
     group: list[Node] = field(default_factory=list)
     order: list[tuple[Node, bool]] = field(default_factory=list)
-    union: list["Select"] = field(default_factory=list)
-    named: dict[str, "Select"] = field(default_factory=dict)
+    union: list[Select] = field(default_factory=list)
+    named: dict[str, Select] = field(default_factory=dict)
 
 
 def literal(kind: str, text: str) -> Node:
@@ -141,17 +140,17 @@ class QueryParser:
             parts.append("" if self.sees(".") else self.next() if parts == ["sim"] else self.name())
         return tuple(parts)
 
-    def listed(self, item: Callable[[], Item]) -> list[Item]:
+    def listed[Item](self, item: Callable[[], Item]) -> list[Item]:
         items = [item()]
         while self.accept(","):
             items.append(item())
         return items
 
-    def enclosed(self, item: Callable[[], Item]) -> list[Item]:
+    def enclosed[Item](self, item: Callable[[], Item]) -> list[Item]:
         self.expect("(")
         return self.closed([] if self.sees(")") else self.listed(item))
 
-    def closed(self, result: Item) -> Item:
+    def closed[Item](self, result: Item) -> Item:
         self.expect(")")
         return result
 

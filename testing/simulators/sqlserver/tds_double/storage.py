@@ -102,7 +102,7 @@ class Sequence:
 class Change:
     """A row change in the transaction log. An insert has no `old`, and a delete no `new`."""
 
-    table: "Table"
+    table: Table
     columns: list[Column]
     old: Row | None
     new: Row | None
@@ -119,10 +119,10 @@ class Transaction:
     committed: float = math.inf
     view: float | None = None
     is_snapshot: bool = False
-    written: list[tuple["Table", Key]] = field(default_factory=list)
+    written: list[tuple[Table, Key]] = field(default_factory=list)
     changes: list[Change] = field(default_factory=list)
     # Each entry is a table, and whether all of it is locked.
-    locks: list[tuple["Table", bool]] = field(default_factory=list)
+    locks: list[tuple[Table, bool]] = field(default_factory=list)
     savepoints: dict[str, tuple[int, int, int]] = field(default_factory=dict)
 
     def mark(self) -> tuple[int, int, int]:

@@ -2,7 +2,7 @@
 # Resolves Debezium Engine with Maven into target/debezium, once for each state of pom.xml, and
 # prints the path of a file that holds the classpath: java -cp "$(cat "$(fetch.sh)")" ...
 # `fetch.sh oracle` resolves the parser of its connector for Oracle into target/debezium-oracle.
-# JDK 17 and Maven come with `testing/support/install.sh test`.
+# `testing/support/install.sh test` checks for Java and Maven.
 set -euo pipefail
 cd "$(dirname "$0")/../../../.."
 

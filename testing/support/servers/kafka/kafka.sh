@@ -37,7 +37,7 @@ DIR then holds: server.properties, log (what the node says), data (its files), p
 internal (an address in the clear, for tools), client.properties (for tools and for
 highwater --kafka-config, as user app), admin.properties (as admin), and with TLS ca.pem, and
 client.pem (key and certificates of CN=client).
-JDK 17, Maven and openssl come with `testing/support/install.sh test`.
+`testing/support/install.sh test` checks for Java, Maven and openssl.
 HELP
 }
 
