@@ -4,8 +4,8 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
-# The version of rustdoc's JSON in Rust 1.95. The rustdoc-types crate documents each version.
-FORMAT = 57
+# The version of rustdoc's JSON in Rust 1.100. The rustdoc-types crate documents each version.
+FORMAT = 61
 TYPES = ("struct", "enum", "trait")
 HIDDEN = {"other": "#[doc(hidden)]"}
 # Hidden modules that were documented as unstable when they were first released. They count as `internal`.
