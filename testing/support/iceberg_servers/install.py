@@ -23,11 +23,16 @@ def weed() -> str:
 
 
 def classpath(*, spark: bool) -> str:
-    """Returns Spark's Iceberg library, or else the catalog's libraries. The two have classes of the same name."""
+    """Returns the libraries for Spark, or else the catalog's. The two have classes of the same name."""
     pom = Path(__file__).with_name("pom.xml")
 
     def make(folder: str) -> None:
         run("mvn", "-B", "-ntp", "-q", "-f", pom, "dependency:copy-dependencies", f"-DoutputDirectory={folder}")
 
     jars = Path(prepared(f"iceberg-jars-{hashlib.sha256(pom.read_bytes()).hexdigest()[:8]}", make)).glob("*.jar")
-    return ":".join(str(jar) for jar in sorted(jars) if jar.name.startswith("iceberg-spark") == spark)
+    if spark:
+        # Spark's own Hadoop does not run on Java 25, and Iceberg has no library for a later Spark.
+        wanted = [jar for jar in jars if jar.name.startswith(("iceberg-spark", "hadoop-client"))]
+    else:
+        wanted = [jar for jar in jars if not jar.name.startswith("iceberg-spark")]
+    return ":".join(map(str, sorted(wanted)))

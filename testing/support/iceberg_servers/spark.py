@@ -12,6 +12,9 @@ from testing.support.iceberg_servers.install import classpath
 from testing.support.iceberg_servers.reference import SHORT_LIVED_JVM
 from testing.support.packages import python_with
 
+# Arrow's allocator needs sun.misc.Unsafe, which Netty avoids on Java 25 unless it is allowed.
+JVM_OPTIONS = [*SHORT_LIVED_JVM, "-XX:ReservedCodeCacheSize=256m", "--sun-misc-unsafe-memory-access=allow"]
+
 
 class SparkError(RuntimeError):
     """A statement failed."""
@@ -26,7 +29,7 @@ class Spark:
             "spark.local.dir": str(folder),
             "spark.driver.host": "127.0.0.1",
             "spark.driver.extraClassPath": classpath(spark=True),
-            "spark.driver.extraJavaOptions": " ".join([*SHORT_LIVED_JVM, "-XX:ReservedCodeCacheSize=256m"]),
+            "spark.driver.extraJavaOptions": " ".join(JVM_OPTIONS),
             "spark.sql.shuffle.partitions": "1",
             "spark.sql.session.timeZone": "UTC",
             "spark.sql.extensions": "org.apache.iceberg.spark.extensions.IcebergSparkSessionExtensions",
