@@ -132,7 +132,8 @@ impl Authority {
 }
 
 fn new_key() -> KeyPair {
-    KeyPair::generate().expect("a new key")
+    // `Authority::unusual` states SHA-256, which goes with this curve.
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a new key")
 }
 
 fn subject(parts: &[(DnType, &str)]) -> DistinguishedName {
