@@ -24,11 +24,11 @@ NOTES = """CREATE TABLE notes (id int PRIMARY KEY, body varchar(20) CHARACTER SE
     CREATE TRIGGER a BEFORE INSERT ON notes FOR EACH ROW SET NEW.body = NEW.body || 'é''s';
     CREATE TRIGGER z BEFORE INSERT ON notes FOR EACH ROW PRECEDES a SET NEW.body = NEW.body || 'caf';"""
 
-# A printed script must keep the semicolons, the line break and the tab.
-LABELS = """CREATE TABLE labels (id int PRIMARY KEY, body varchar(20));
+# A printed script must keep the semicolons, the line break, the tab and the accent.
+LABELS = """CREATE TABLE labels (id int PRIMARY KEY, body varchar(20) CHARACTER SET utf8mb4);
 DELIMITER ;;
 CREATE TRIGGER label BEFORE INSERT ON labels FOR EACH ROW BEGIN
-\tSET NEW.body = 'a\n\tb';
+\tSET NEW.body = 'a\n\té';
 END;;
 DELIMITER ;
 """
@@ -88,12 +88,22 @@ class LostServer(BankTest):
 
         printed = self.shell(GIVE_UP, 3)
         self.assertEqual(self.old.run("SHOW TRIGGERS"), "")
-        for script in re.findall(r"(?ms)^SET sql_mode.*?^DELIMITER ;$", printed):
-            self.old.run(script)
+        for script in re.findall(r"(?ms)^SET NAMES.*?^DELIMITER ;$", printed):
+            self.old.run(f"SET NAMES latin1; {script}")
 
         self.go_back()
         self.assertEqual(self.old.run(PAY + COUNTS), "2 2")
-        self.assertEqual(self.old.run("INSERT INTO labels VALUES (1, ''); SELECT HEX(body) FROM labels"), "610A0962")
+        self.assertEqual(self.old.run("INSERT INTO labels VALUES (1, ''); SELECT HEX(body) FROM labels"), "610A09C3A9")
+
+    def test_triggers_that_were_created_out_of_order_stop_the_return_in_mysql(self) -> None:
+        self.move("mysql", NOTES)
+        self.new.power(False)
+        self.old.run("CREATE TRIGGER a BEFORE INSERT ON notes FOR EACH ROW SET NEW.body = 'too early'")
+
+        [remedy] = re.findall(r"DROP TRIGGER .*", self.shell(GIVE_UP, 3))
+        self.old.run(remedy)
+        self.go_back()
+        self.assertEqual(self.old.run("INSERT INTO notes VALUES (1, ''); SELECT body FROM notes"), "café's")
 
     def test_a_trigger_that_a_migration_has_broken_is_named_in_mysql(self) -> None:
         self.move("mysql")

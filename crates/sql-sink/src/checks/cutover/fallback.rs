@@ -195,15 +195,30 @@ impl SqlCutover<'_> {
                 Ok(()) => self.log.say("trigger", &format!("{name} restored")),
                 Err(error) if error.cause == Cause::Connection => return Err(error.into()),
                 Err(error) => {
+                    let remedy = match error.cause {
+                        Cause::Denied => "Run this script in the old database as an administrator",
+                        _ => {
+                            "Correct the cause, or correct this script and run it in the old database"
+                        }
+                    };
                     self.log.warn(&format!(
-                        "trigger {name} was not restored: {}. An administrator can create it in the old \
-                         database with this script",
+                        "trigger {name} was not restored: {}. {remedy}",
                         error.what
                     ));
                     self.log.operator.note(&trigger.script());
                     rejected.push(Rejected::new(format!("trigger {name}"), true));
                 }
             }
+        }
+
+        // A trigger that an administrator has created from its script fires after the restored ones.
+        for name in saved_triggers::premature(saved, &saved_triggers::existing(old).await?) {
+            self.log.warn(&format!(
+                "trigger {name} fires earlier than before the move; so that the next attempt restores it in its \
+                 place, run in the old database: DROP TRIGGER {}",
+                old.engine.quoted(name)
+            ));
+            rejected.push(Rejected::new(format!("order of trigger {name}"), true));
         }
         Ok(rejected)
     }

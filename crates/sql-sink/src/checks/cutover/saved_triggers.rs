@@ -38,6 +38,12 @@ impl SavedTrigger {
         self.name == other.name && self.table == other.table && self.action == other.action
     }
 
+    /// Returns true if both fire at the same time and event of one table, so that their order matters.
+    fn fires_with(&self, other: &Self) -> bool {
+        self.table == other.table
+            && self.action.split(' ').take(2).eq(other.action.split(' ').take(2))
+    }
+
     /// Returns the statement that must precede the definition in its session.
     pub(super) fn session_settings(&self) -> String {
         let sql_mode = ENGINE.literal(&self.sql_mode);
@@ -58,7 +64,10 @@ impl SavedTrigger {
     /// keep their tabs, because they may be inside a string.
     pub(super) fn script(&self) -> String {
         let settings = self.session_settings();
-        let script = format!("{settings};\nDELIMITER ;;\n{}\n;;\nDELIMITER ;", self.definition);
+        let script = format!(
+            "SET NAMES utf8mb4;\n{settings};\nDELIMITER ;;\n{}\n;;\nDELIMITER ;",
+            self.definition
+        );
         script.lines().map(safe_with_tabs).collect::<Vec<_>>().join("\n")
     }
 }
@@ -66,6 +75,19 @@ impl SavedTrigger {
 /// Escapes every control character except the tab.
 fn safe_with_tabs(line: &str) -> String {
     line.split('\t').map(safe).collect::<Vec<_>>().join("\t")
+}
+
+/// Lists the `existing` triggers that fire before one which they used to follow. Both lists are in firing order.
+pub(super) fn premature<'a>(saved: &[SavedTrigger], existing: &'a [SavedTrigger]) -> Vec<&'a str> {
+    let mut names = Vec::new();
+    for (at, trigger) in existing.iter().enumerate() {
+        let Some(place) = saved.iter().position(|it| it.name == trigger.name) else { continue };
+        let mut later = existing[at + 1..].iter().filter(|it| it.fires_with(trigger));
+        if later.any(|other| saved[..place].iter().any(|it| it.name == other.name)) {
+            names.push(trigger.name.as_str());
+        }
+    }
+    names
 }
 
 /// Reads the triggers that exist now.
@@ -126,6 +148,26 @@ pub(super) async fn save(
 mod tests {
     use super::*;
 
+    fn trigger(name: &str, event: &str) -> SavedTrigger {
+        SavedTrigger {
+            name: name.into(),
+            table: "a".into(),
+            action: format!("{event} SET @{name} = 1"),
+            sql_mode: String::new(),
+            collation: String::new(),
+            definition: String::new(),
+        }
+    }
+
+    #[test]
+    fn only_triggers_of_one_event_can_be_out_of_order() {
+        for (event, expected) in [("BEFORE INSERT", vec!["b"]), ("AFTER INSERT", vec![])] {
+            let saved = [trigger("a", "BEFORE INSERT"), trigger("b", event)];
+            assert_eq!(premature(&saved, &[saved[1].clone(), saved[0].clone()]), expected);
+            assert!(premature(&saved, &saved).is_empty());
+        }
+    }
+
     #[test]
     fn only_root_is_replaced_as_the_definer() {
         const BODY: &str = "TRIGGER t BEFORE INSERT ON a FOR EACH ROW SET NEW.b = ' DEFINER=x'";
@@ -137,14 +179,8 @@ mod tests {
             ("`rooter`@`%`", false),
             ("`shop`@`root`", false),
         ] {
-            let trigger = SavedTrigger {
-                name: "t".into(),
-                table: "a".into(),
-                action: String::new(),
-                sql_mode: String::new(),
-                collation: String::new(),
-                definition: format!("CREATE DEFINER={definer} {BODY}"),
-            };
+            let definition = format!("CREATE DEFINER={definer} {BODY}");
+            let trigger = SavedTrigger { definition, ..trigger("t", "BEFORE INSERT") };
             let expected = is_replaced.then(|| format!("CREATE {BODY}"));
             assert_eq!(trigger.without_root(), expected, "{definer}");
         }

@@ -77,7 +77,16 @@ impl ShownGrants {
     pub(crate) fn covers_all_databases(&self) -> bool {
         ["SELECT", "INSERT", "UPDATE", "DELETE", "EXECUTE"]
             .iter()
-            .all(|name| self.has(name, "", ""))
+            .all(|name| self.has(name, "", "") && !self.is_partly_revoked(name))
+    }
+
+    /// Returns true if a global privilege excludes some database. The server's own do not count,
+    /// because managed services exclude them for every user.
+    fn is_partly_revoked(&self, privilege: &str) -> bool {
+        let mut grants = self.lines.iter().filter_map(|line| parse_grant(line, privilege));
+        grants.any(|(verb, schema, _)| {
+            verb == "REVOKE" && !matches!(schema.as_deref(), Some("mysql" | "sys"))
+        })
     }
 
     /// Lists the kinds of which a database may have objects that the user does not see.
@@ -186,6 +195,17 @@ mod tests {
             let grants = ShownGrants::new(vec![format!("GRANT {grant} TO `u`@`%`")], false);
             let hidden: Vec<_> = grants.hidden_kinds("a").map(|own| own.label).collect();
             assert_eq!(hidden.join(" "), expected, "{grant}");
+        }
+    }
+
+    #[test]
+    fn a_partial_revoke_leaves_a_database_uncovered() {
+        for (schema, expected) in [("mysql", true), ("audit", false)] {
+            let lines = vec![
+                "GRANT ALL PRIVILEGES ON *.* TO `u`@`%`".to_owned(),
+                format!("REVOKE INSERT, DROP ON `{schema}`.* FROM `u`@`%`"),
+            ];
+            assert_eq!(ShownGrants::new(lines, false).covers_all_databases(), expected, "{schema}");
         }
     }
 
