@@ -42,6 +42,11 @@ have_postgres() {
 have_rust() { cargo --version 2>/dev/null | grep -qF "cargo $toolchain"; }
 
 require Python "$(cat .python-version)" python3 --version
+if is_for test servers lint && ! python3 -c 'import ensurepip, venv' 2>/dev/null; then
+    # Other people's clients and the linters run in virtual environments.
+    echo "Missing: the modules venv and ensurepip of python3. Install its venv package." >&2
+    exit 1
+fi
 if is_for test servers; then
     # The power-loss library is written in C23.
     require GCC 16 cc -dumpversion

@@ -49,7 +49,8 @@ class Install(Sandbox):
             self.assertEqual(contents.read(licence), (REPOSITORY / "LICENSE").read_bytes())
 
         # Downloaded once. pip installs it only if the wheel declares it.
-        downloads = prepared(f"download-{DEPENDENCY}", lambda to: run(builder, *PIP, "download", "-d", to, DEPENDENCY))
+        name = f"download-{DEPENDENCY}-{sys.implementation.cache_tag}"
+        downloads = prepared(name, lambda to: run(builder, *PIP, "download", "-d", to, DEPENDENCY))
         run(sys.executable, "-m", "venv", "--without-pip", str(environment))
         python = environment / "bin/python"
         run(builder, *PIP, "--python", str(python), "install", "--no-index", "--find-links", downloads, str(wheel))

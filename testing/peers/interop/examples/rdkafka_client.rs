@@ -279,7 +279,7 @@ async fn main() -> Outcome {
     let broker = std::env::args().nth(1).ok_or("the first argument is the broker's address")?;
     let start = i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis())?;
     let client = Client { broker, start: start - 3_600_000 };
-    println!(r#"{{"version": "0.39 (librdkafka {})"}}"#, get_rdkafka_version().1);
+    println!(r#"{{"version": "0.40 (librdkafka {})"}}"#, get_rdkafka_version().1);
     for codec in CODECS {
         run(codec, client.produce(codec)).await;
     }
