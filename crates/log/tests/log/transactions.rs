@@ -232,9 +232,10 @@ fn delete_records_removes_the_index_and_raises_the_stable_offset() {
     let bench = bench.kill();
     let partition = bench.partition();
     assert_eq!(edges(&partition), (7, 8));
+    // A read ends with its segment. Without this roll, the date would decide which one has the marker.
+    partition.roll().unwrap();
     abort(&partition, 3);
     assert_eq!(edges(&partition), (9, 9));
-    // The marker is in its own segment, because the test's clock is ahead of the real one.
     assert_eq!(committed(&partition, 7), (vec![7], vec![(3, 3)]));
     assert_eq!(committed(&partition, 8), (vec![8], vec![(3, 3)]));
 }
