@@ -427,9 +427,9 @@ fn idle_producer_expires_unless_its_transaction_is_open() {
     drop(partition);
     log.close().unwrap();
     drop(log);
-    let log = open();
+    // With these settings, no producer expires at startup.
+    let log = support::open(dir.path()).unwrap();
     let partition = log.partition("t", 0).unwrap();
-    // The test's clock is ahead of the real one, so no producer expires at startup.
     assert_eq!(known(&partition), [1, 2]);
 }
 

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_log::*;
@@ -17,7 +18,14 @@ pub struct Bench {
 }
 
 pub fn manual() -> LogConfig {
-    LogConfig { flush_threads: 0, housekeeping: None, ..LogConfig::default() }
+    // A start expires producers by the real clock, which passes `NOW`.
+    let producer_id_expiration = Duration::from_hours(1_000_000);
+    LogConfig {
+        flush_threads: 0,
+        housekeeping: None,
+        producer_id_expiration,
+        ..LogConfig::default()
+    }
 }
 
 pub fn settings(settings: &[(&str, &str)]) -> TopicConfig {
