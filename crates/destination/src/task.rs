@@ -47,6 +47,7 @@ struct TaskRun<T> {
     /// Whether the worker will offer records again, after a full queue or an error. If so, a commit
     /// that is waiting for the second half of a primary key change keeps waiting.
     has_backlog: bool,
+    /// During a cut-over, the offset of the first record that must not be applied.
     end_offset: Option<i64>,
 }
 
@@ -62,11 +63,12 @@ impl<T: Default> TaskRun<T> {
             Box::pin(self.rebuilds.observe(&record.original)).await?;
         }
 
-        let earlier = entries.len();
+        let first_new = entries.len();
         let hw = hw_header(&record.original.headers);
         let Some(narrower) = &mut self.narrower else {
-            self.sequencer.admit(reader, record, hw, true, entries).await?;
-            if let Some(entry) = direct_entry(&mut entries[earlier..]) {
+            let is_selected = true;
+            self.sequencer.admit(reader, record, hw, is_selected, entries).await?;
+            if let Some(entry) = direct_entry(&mut entries[first_new..]) {
                 entry.direct = DirectSelection::whole();
             }
             return Ok(());
@@ -78,12 +80,12 @@ impl<T: Default> TaskRun<T> {
         };
         let record = narrowed.record.as_ref().unwrap_or(record);
         self.sequencer.admit(reader, record, hw, narrowed.is_written(), entries).await?;
-        if let Some(entry) = direct_entry(&mut entries[earlier..]) {
+        if let Some(entry) = direct_entry(&mut entries[first_new..]) {
             entry.direct = narrowed.direct_selection();
         }
 
         // An applied record has no entry, and a repeat has no position.
-        if let Some(entry) = entries[earlier..].last_mut().filter(|entry| entry.hw.is_some()) {
+        if let Some(entry) = entries[first_new..].last_mut().filter(|entry| entry.hw.is_some()) {
             entry.omissions = narrower.queued(&narrowed, entry.record.offset);
             // The selected tables of one TRUNCATE must stay adjacent, because of their foreign keys.
             // The entry of an omitted table is therefore dropped, unless the writer needs it: as a
@@ -125,14 +127,14 @@ pub struct ApplyTask<S: Store> {
     reader: Option<S::Reader>,
     run: Option<TaskRun<<S::Reader as Reader>::Item>>,
     /// The progress of earlier runs, under [`Store::KEEPS_STATUS`].
-    earlier: Option<Progress>,
+    earlier_progress: Option<Progress>,
     earlier_duplicates: u64,
 }
 
 impl<S: Store> ApplyTask<S> {
     /// Creates a task without connecting.
     pub fn new(store: S) -> Self {
-        let earlier = S::KEEPS_STATUS.then(Progress::default);
+        let earlier_progress = S::KEEPS_STATUS.then(Progress::default);
         let selection = store.selection();
         Self {
             store,
@@ -142,20 +144,21 @@ impl<S: Store> ApplyTask<S> {
             selector: Arc::new(Mutex::new(Selector::new(selection))),
             reader: None,
             run: None,
-            earlier,
+            earlier_progress,
             earlier_duplicates: 0,
         }
     }
 
-    /// Returns the context that the store receives.
-    fn narrowed(&self, context: &Arc<dyn SinkContext>) -> Arc<dyn SinkContext> {
+    /// Returns the context that the store receives, which applies the sink's selection.
+    fn store_context(&self, context: &Arc<dyn SinkContext>) -> Arc<dyn SinkContext> {
         let inner = Arc::clone(context);
         let selector = Arc::clone(&self.selector);
         if self.is_narrowed { Arc::new(NarrowedContext { inner, selector }) } else { inner }
     }
 
+    /// Drops the run, and with it the writer's uncommitted work.
     fn end_run(&mut self) {
-        if let (Some(run), Some(earlier)) = (self.run.take(), &mut self.earlier) {
+        if let (Some(run), Some(earlier)) = (self.run.take(), &mut self.earlier_progress) {
             earlier.clone_from(&run.progress.borrow());
             earlier.handled = 0;
             earlier.phase = Phase::Idle;
@@ -174,7 +177,7 @@ impl<S: Store> ApplyTask<S> {
     fn read_progress<T>(&self, read: impl FnOnce(&Progress) -> T) -> Option<T> {
         match &self.run {
             Some(run) => Some(read(&run.progress.borrow())),
-            None => self.earlier.as_ref().map(read),
+            None => self.earlier_progress.as_ref().map(read),
         }
     }
 }
@@ -182,35 +185,36 @@ impl<S: Store> ApplyTask<S> {
 #[async_trait]
 impl<S: Store> SinkTask for ApplyTask<S> {
     async fn start(&mut self, context: Arc<dyn SinkContext>) -> Result<()> {
-        let narrowed = self.narrowed(&context);
-        self.reader = Some(self.store.connect(&narrowed).await?);
+        let store_context = self.store_context(&context);
+        self.reader = Some(self.store.connect(&store_context).await?);
         self.context = Some(context);
         Ok(())
     }
 
     async fn open(&mut self, partitions: &SinkOffsets) -> Result<()> {
-        let Some(context) = self.context.clone().filter(|_| !partitions.is_empty()) else {
+        if partitions.is_empty() {
             return Ok(());
-        };
+        }
+        let Some(context) = self.context.clone() else { return Ok(()) };
 
         // The group revokes all partitions before it assigns any.
         self.end_run();
         self.store.note_group_offsets(partitions);
-        let (reports, progress) = watch::channel(self.earlier.clone().unwrap_or_default());
+        let (reports, progress) = watch::channel(self.earlier_progress.clone().unwrap_or_default());
         let partitions: Vec<_> = partitions.keys().cloned().collect();
         let rebuilds = Arc::new(Rebuilds::load(&context, &partitions).await?);
         let reporter =
             Reporter { progress: reports, errors: S::ERRORS, rebuilds: Arc::clone(&rebuilds) };
 
-        let narrowed = self.narrowed(&context);
+        let store_context = self.store_context(&context);
         let is_shaped = !self.selector.lock().selection().shape().is_empty();
         if is_shaped && let [trail] = &partitions[..] {
             // The store needs the names of its copies, which follow the source's renames. Reading
-            // the descriptions through `narrowed` updates the selector with those names.
-            narrowed.table_descriptions(&schema_topic(&trail.topic)).await?;
+            // the descriptions through `store_context` updates the selector with those names.
+            store_context.table_descriptions(&schema_topic(&trail.topic)).await?;
         }
 
-        let claimed = self.store.claim(&narrowed, &partitions, reporter.clone()).await;
+        let claimed = self.store.claim(&store_context, &partitions, reporter.clone()).await;
         // A claim that fails may have stopped tables too, so they are stored before its error returns.
         rebuilds.store_stops().await;
         let Claim { destination, checkpoints, recreated, end_offset, omissions, copies } = claimed?;

@@ -82,7 +82,7 @@ struct Flag {
 pub struct Command<'a> {
     text: &'a str,
     verb: &'static str,
-    /// The connector, topic or stream that the command acts on.
+    /// The connector, topic or stream that the command acts on. For `topic release`, the hold.
     pub name: String,
     /// `KEY=VALUE` pairs, or the tables of a snapshot.
     words: Vec<String>,
@@ -128,6 +128,7 @@ impl<'a> Command<'a> {
         let (verb, name_count) = VERBS.into_iter().find(|(verb, _)| is_next(*verb))?;
         let mut command = Self { text, verb, name: String::new(), words: vec![], flags: vec![] };
         let mut rest = &after[verb.len()..];
+        // Only the last name is kept. `topic release` has two, but it is no `Action`.
         for _ in 0..name_count {
             let name = next_word(rest).filter(|name| !name.value.starts_with("--"))?;
             (command.name, rest) = (name.value, name.rest);
@@ -142,7 +143,7 @@ impl<'a> Command<'a> {
                 };
                 command.flags.push(Flag { name: word.value, value: value.value });
                 rest = value.rest;
-            } else if word.value.contains('=') || verb == "snapshot" && is_table(&word.value) {
+            } else if word.value.contains('=') || (verb == "snapshot" && is_table(&word.value)) {
                 command.words.push(word.value);
                 rest = word.rest;
             } else {
@@ -151,12 +152,16 @@ impl<'a> Command<'a> {
         }
 
         // A pair that is not one shell word would be missing from the copied command.
-        let has_unparsed_pair =
-            rest.split([' ', '\n']).nth(1).is_some_and(|word| word.contains('='));
+        if starts_with_pair(rest) {
+            return None;
+        }
         let is_bare = command.words.is_empty() && command.flags.is_empty();
+        if is_bare && NEED_ARGUMENTS.contains(&verb) {
+            return None;
+        }
+
         command.text = before(text, rest);
-        let is_mention = is_bare && NEED_ARGUMENTS.contains(&verb);
-        (!(is_mention || has_unparsed_pair && rest.starts_with(' '))).then_some(command)
+        Some(command)
     }
 
     /// Returns the action that the command takes, if it is one that repairs a connector.
@@ -287,6 +292,13 @@ fn before<'a>(text: &'a str, rest: &str) -> &'a str {
     &text[..text.len() - rest.len()]
 }
 
+/// Returns true if `text` starts with a space and a word that has `=`, such as `KEY=$(id)`.
+fn starts_with_pair(text: &str) -> bool {
+    let Some(after_space) = text.strip_prefix(' ') else { return false };
+    after_space.split([' ', '\n']).next().is_some_and(|word| word.contains('='))
+}
+
+/// Distinguishes a table, such as `public.orders` or `ORDERS`, from the next word of a sentence.
 fn is_table(word: &str) -> bool {
     word.contains(|letter: char| letter == '.' || letter.is_uppercase())
 }
@@ -300,7 +312,7 @@ fn next_word(text: &str) -> Option<Parsed<'_, String>> {
         }
     }
 
-    // Inside the worker, a row's ID still has its marks.
+    // Inside the worker, a row's ID is still enclosed in `⟦` and `⟧`, which mark it as row data.
     let is_plain = |letter: char| letter.is_alphanumeric() || "-_./:=@,+⟦⟧".contains(letter);
     let mut value = String::new();
     let mut rest = start;

@@ -17,7 +17,7 @@ use super::lake::{LakeReader, LakeTarget, NAMESPACE, UNFIT_VALUES};
 use super::published::POLL_INTERVAL;
 use crate::Inspector;
 
-/// The time for which a comparison waits for held tables, which follow their last record closely.
+/// The longest time for which a comparison waits for the sink to publish its held tables.
 const PUBLICATION_WAIT: Duration = Duration::from_secs(5);
 
 pub(super) struct LakeVerifier {
@@ -52,27 +52,37 @@ impl LakeVerifier {
         options: &mut CopyOptions,
     ) -> Result<LakeReader, CommandError> {
         let stored = sink.and_then(|sink| sink.config.as_object());
-        let sink: Value = stored.cloned().into_iter().flatten().chain(self.given.clone()).collect();
-        if is_history(&sink) {
+        let settings: Value =
+            stored.cloned().into_iter().flatten().chain(self.given.clone()).collect();
+        if is_history(&settings) {
             let what = "the sink writes a history of changes, which cannot be verified";
             return Err(CommandError::usage(what)
                 .remedy("verify a target whose sink has write.mode=mirror"));
         }
 
-        let lake = self.target.open(operator, &sink, &self.given)?;
-        let began = Instant::now();
-        while began.elapsed() < PUBLICATION_WAIT
-            && lake.pending_tables().is_ok_and(|it| !it.is_empty())
-        {
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-        options.has_null_for_unfit = is_set(&sink, UNFIT_VALUES, "null");
+        let lake = self.target.open(operator, &settings, &self.given)?;
+        wait_for_publication(&lake).await;
+        options.has_null_for_unfit = is_set(&settings, UNFIT_VALUES, "null");
         Ok(lake)
+    }
+}
+
+/// Waits until no table is *held*. The sink has applied a held table's changes, but readers see
+/// them only when its snapshot or migration ends, usually just after its last record.
+///
+/// After a timeout or a failed read, the comparison proceeds with the tables as readers see them.
+async fn wait_for_publication(lake: &LakeReader) {
+    let began = Instant::now();
+    while began.elapsed() < PUBLICATION_WAIT && lake.pending_tables().is_ok_and(|it| !it.is_empty())
+    {
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 #[async_trait(?Send)]
 impl Verifier for LakeVerifier {
+    /// Checks that the target's local folders exist. Never returns false, which would mean that no
+    /// sink has written the target.
     async fn connect(
         &mut self,
         _operator: &dyn Operator,

@@ -111,6 +111,9 @@ pub(super) fn refuse_cutover(pipeline: &Pipeline, promotions: &[Marker]) -> Resu
 
 /// Decides where the definitions of a `source` connector are read, and returns its database's name too.
 /// `url` is that database's URL, or empty if the connector's settings do not show it.
+///
+/// [`PromotionSource::Records`] means that no definitions can be read, so the copy has only what
+/// the change records describe.
 fn promotion_source(
     kinds: &Kinds,
     operator: &dyn Operator,
@@ -208,6 +211,7 @@ impl PromotedCopy {
             promotion_source(kinds, log.operator, &pipeline.source, source_url)?;
         let kind = kinds.target(target_url)?;
         let target = kind.promotion(target_url, source, log, options.statement_timeout)?;
+        // `()` is an operator without secrets. The label needs only the parsed URL.
         let target_label = kind.target(target_url, &())?.label();
 
         let mut run = PromotionRun { api, options, source_database, target_label, target, log };
@@ -237,6 +241,7 @@ struct PromotionRun<'a> {
 impl PromotionRun<'_> {
     async fn promote(&mut self, pipeline: &Pipeline) -> Result<()> {
         let sink = &pipeline.sink;
+        // Applications would see deleted rows in a copy that keeps a history or soft deletes.
         decision::refuse_kept_rows(sink)?;
         // The sink's settings complete the copy's address, as with its schema.
         self.target.adopt(&sink.config);
@@ -249,6 +254,8 @@ impl PromotionRun<'_> {
             self.ask_for_promotion(steps, &sink.name)?;
         }
 
+        // A new marker has the phase `Verified`. `Prepare` replaces its offset of 0, and stores it
+        // only after the copy has caught up.
         let mut marker = stored.unwrap_or_else(|| Marker::new(pipeline, &self.source_database, 0));
         marker.is_promotion = true;
         for step in steps {
@@ -315,6 +322,8 @@ impl PromotionRun<'_> {
             PromotionStep::CompleteTarget => {
                 self.create_definitions(pipeline, SinkState::Stopped).await?;
                 marker.phase = Phase::Done;
+                // Unlike the phase, this flag survives later changes of the marker. Other commands
+                // then leave the target's definitions alone.
                 marker.was_done = true;
                 self.target.store(marker).await
             }
