@@ -1,4 +1,7 @@
 //! The steps that create and change a pipeline.
+//!
+//! A *part* is the source or a destination. A *copy* is a sink that keeps the source's tables in a
+//! *target*, such as a database. `plan::steps` orders the steps, and `execute::executor` runs them.
 
 use highwater_api::lifecycle::PlanStep;
 use serde_json::Value;
@@ -13,9 +16,12 @@ pub(crate) enum PipelineStep<'a> {
     ReadDefinitions(&'a PartIntent),
     /// Makes the leader finish a copy's schema when its target has caught up.
     FinishSchemaLater(&'a PartIntent),
-    /// Uses up the consent to overwrite on which the check of an existing copy has relied.
+    /// Records in the target of an existing copy that its sink takes over the data which the user
+    /// has allowed it to overwrite. This runs before any connector changes, because a running sink
+    /// can overwrite rows at once.
     UseConsent(&'a PartIntent),
-    /// Stores the work that the connectors' configurations will not show.
+    /// Stores the pending starts, snapshots and rebuilds in the pipeline's record, so that an
+    /// interrupted change can be finished. The connectors' configurations do not show this work.
     StoreRecord,
     /// Prints the SQL that clears a copy's newly hidden columns.
     OfferClearing(&'a DestinationIntent),
@@ -31,11 +37,13 @@ pub(crate) enum PipelineStep<'a> {
         stream: &'a PartIntent,
         stored: &'a Value,
     },
-    /// Deletes a new source and this sink again if their trail has an earlier connector's records.
+    /// Fails if a new source's trail has an earlier connector's records, which would reach the
+    /// target. The source and this sink, which were just created, are then deleted.
     RequireEmptyTrail(&'a PartIntent),
     /// Chooses where a copy begins, and creates its tables if it has never run.
     PrepareTarget(&'a PartIntent),
-    /// Makes the targets remember that the file's `overwrite: true` is used.
+    /// Records in each target that the file's `overwrite: true` has been used. A server applies the
+    /// file at every start, and the same line must not allow a second overwrite.
     RememberOverwrites,
     /// Checks a new webhook against the tables, which only a running source describes.
     CheckWebhookTables(&'a PartIntent),

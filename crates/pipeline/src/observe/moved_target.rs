@@ -52,6 +52,8 @@ impl Checks<'_> {
     ) -> Result<Checkpoint, CommandError> {
         let WantedDestination { url, part, .. } = destination;
         let kind = self.context.kinds.target(url)?;
+        // The URL is parsed twice, because only a parsed target knows its password's setting. This
+        // first parse uses `()`, the operator that has no secrets.
         let password_key = kind.target(url, &())?.password_key();
 
         // The stored password must not be sent to another address, so only the file's is used.
@@ -72,10 +74,14 @@ impl Checks<'_> {
         })
     }
 
+    /// Returns true if the file's rules, such as masks and conditions, differ from the sink's.
     fn changes_rules(&self, destination: &WantedDestination<'_>) -> bool {
+        // Stored rules also list the names that a plan has reviewed. A file has no such list, so
+        // `with_reviewed(None)` removes it before the comparison.
         let written = stored_shape(&destination.part.keys).with_reviewed(None);
+        // A stream can have the same name as a sink.
         let is_stream = false;
-        let member = self.pipeline.member(&destination.part.name, is_stream);
-        member.is_some_and(|it| stored_shape(&it.stored.config).with_reviewed(None) != written)
+        let sink = self.pipeline.member(&destination.part.name, is_stream);
+        sink.is_some_and(|it| stored_shape(&it.stored.config).with_reviewed(None) != written)
     }
 }

@@ -1,5 +1,9 @@
 //! The task of one table. Its reader fetches the next page while the current page is converted into
 //! records.
+//!
+//! A row's *class* is the table of a hierarchy to which it belongs, such as `incident` below the
+//! *base table* `task`. A *change of class* can move a row out of the captured table, and is then
+//! emitted as a delete. *Hidden rows* are those that ServiceNow's access rules withhold.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -41,11 +45,29 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of records in one poll.
 const MAX_POLL_RECORDS: usize = 256;
 
+/// Maximum number of concurrent requests: one for the readers, which take turns, and one for a slow
+/// poll of the base table for changes of class.
+const MAX_REQUESTS_IN_FLIGHT: usize = 2;
+
 pub(super) struct TableTask {
     instances: Instances,
     config: Config,
     table: Arc<Table>,
     run: Option<TableRun>,
+}
+
+/// The task's view of a reader, which itself runs in the background.
+struct WatchedReader {
+    feed: Feed,
+    /// The settings of the table that the reader queries. For deletes, that is the audit table.
+    table: Arc<Table>,
+    read_status: watch::Receiver<ReadStatus>,
+}
+
+impl WatchedReader {
+    fn new(feed: Feed, reader: &Reader) -> Self {
+        Self { feed, table: Arc::clone(&reader.table), read_status: reader.read_status.subscribe() }
+    }
 }
 
 /// The state of a task that has been started.
@@ -60,9 +82,7 @@ struct TableRun {
     feeds: JoinSet<()>,
     /// The read status of the table's inserts and updates.
     read_status: watch::Receiver<ReadStatus>,
-    /// The table's readers. Each entry gives what the reader reads (changes, deletes or a
-    /// snapshot), its table settings and its current status.
-    readers: Vec<(Feed, Arc<Table>, watch::Receiver<ReadStatus>)>,
+    readers: Vec<WatchedReader>,
     config_warnings: Vec<Finding>,
     /// The reasons that changes of class may be missed.
     class_warnings: Vec<Finding>,
@@ -138,9 +158,12 @@ impl TableRun {
 
     /// Copies the number of rows that ServiceNow access rules have hidden into the offset. The
     /// number would otherwise be lost at a restart, which does not count those rows again.
+    ///
+    /// The offset has one count for the table and one for its snapshot. Both are lower bounds, and
+    /// two readers can count the same rows, so the maximum is kept instead of the sum.
     fn count_hidden(&mut self) {
         let Offset { cursor, hidden_rows, snapshot, .. } = &mut self.emitted;
-        for (feed, _, read_status) in &self.readers {
+        for WatchedReader { feed, read_status, .. } in &self.readers {
             let hidden = read_status.borrow().omissions.hidden_rows;
             if let (Feed::Snapshot, Some(snapshot)) = (feed, &mut *snapshot) {
                 snapshot.hidden_rows = hidden.max(snapshot.hidden_rows);
@@ -161,6 +184,7 @@ impl TableRun {
             (snapshot.state, snapshot.reason) =
                 (SnapshotState::Failed, excerpt(&error.to_string()));
         } else if snapshot.range == Range::ALL {
+            // A snapshot of the whole table has counted again, so the table's count may fall.
             self.emitted.hidden_rows = snapshot.hidden_rows;
         }
     }
@@ -180,7 +204,8 @@ impl TableRun {
                 &mut offset.cursor
             }
         };
-        // A late row does not move the offset back.
+        // A late row does not move the offset back. A restart puts the stored id into a query, so
+        // an id that ServiceNow would not take literally, such as `javascript:…`, is not stored.
         if cursor.as_ref() < Some(&row.cursor) && is_literal(&row.cursor.id) {
             *cursor = Some(row.cursor.clone());
         }
@@ -211,7 +236,7 @@ impl TableRun {
     /// Rows that access rules hid from a snapshot are included in the entry for the table's changed
     /// rows, not in the snapshot's entry.
     fn omissions(&self) -> impl Iterator<Item = (&Table, Omissions)> {
-        self.readers.iter().map(|(feed, table, read_status)| {
+        self.readers.iter().map(|WatchedReader { feed, table, read_status }| {
             let own = read_status.borrow().omissions.clone();
             let hidden_rows = match feed {
                 Feed::Changes => own.hidden_rows.max(self.emitted.hidden_rows),
@@ -256,13 +281,11 @@ impl SourceTask for TableTask {
         let table = Arc::clone(&self.table);
         let stored = Offset::of(start.offset.as_ref(), &table);
         let stored = stored.map_err(|why| table.failure(&Error::Offset(why)))?;
-        // The second request is a slow poll of the base table.
-        let client = self.instances.client(&self.config, 2).map_err(invalid)?;
+        let client =
+            self.instances.client(&self.config, MAX_REQUESTS_IN_FLIGHT).map_err(invalid)?;
         let readers = readers(&client, &table, &stored).map_err(|error| table.failure(&error))?;
-        let watched = |(feed, reader): &(Feed, Reader)| {
-            (*feed, Arc::clone(&reader.table), reader.read_status.subscribe())
-        };
-        let watched: Vec<_> = readers.iter().map(watched).collect();
+        let watched: Vec<_> =
+            readers.iter().map(|(feed, reader)| WatchedReader::new(*feed, reader)).collect();
         let feeds =
             Feeds::new(Arc::clone(&client), Arc::clone(&table), readers, stored.classes.clone());
         let (sender, events) = mpsc::channel(1);
@@ -271,7 +294,7 @@ impl SourceTask for TableTask {
             records: Records::new(Arc::clone(&table), start.generation),
             feeds: JoinSet::new(),
             // The first reader is always the reader of changes.
-            read_status: watched[0].2.clone(),
+            read_status: watched[0].read_status.clone(),
             readers: watched,
             config_warnings: warnings::of_aliases(&self.config, &table),
             class_warnings: Vec::new(),
@@ -308,7 +331,7 @@ impl SourceTask for TableTask {
     async fn stop(&mut self) {
         if let Some(mut run) = self.run.take() {
             run.feeds.shutdown().await;
-            for (_, table, _) in &run.readers {
+            for WatchedReader { table, .. } in &run.readers {
                 run.client.counters.by("alias", &table.alias).clear_gauges();
             }
             run.client.counters.by("alias", &self.table.base_alias()).clear_gauges();

@@ -7,8 +7,9 @@
 //!
 //! A table is recognised under any name by its id. The state lists copies by their own names, which
 //! follow the destination's renames, and `source` is the name in the source. A *template* is the
-//! setting that chooses the address for one name. Applying `REPLACED` to a copy makes the sink
-//! request a snapshot of it.
+//! setting that chooses the address for one name. A copy is *placed* once it exists in the store.
+//! A *defect* is a recorded reason why a copy may differ from its table. Applying `REPLACED` to a
+//! copy records one, which makes the sink request a snapshot of it.
 
 use std::collections::HashMap;
 
@@ -89,6 +90,9 @@ impl<S: KeyedStore> KeyedWriter<S> {
     }
 
     /// Takes a copy out of the state, and returns it under the name of `next`.
+    ///
+    /// The result still has its earlier `source` and `id`. `follow` calls `place` after `add_copy`,
+    /// and `place` replaces both with those of `next`.
     async fn take_over_copy(
         &mut self,
         mut table: CopiedTable,
@@ -151,6 +155,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
     /// Removes the former copies of a table whose snapshot is ending. They stay if that snapshot
     /// has lost records, because the new copy is then incomplete.
     pub(super) async fn remove_retired_copies(&mut self, read: &Layout) -> Result<()> {
+        // A loss of records abandons the running snapshot, so `is_reading` is then false.
         if self.state.tables.get(&read.name).is_some_and(|it| it.state.is_reading()) {
             self.remove_where(|it| it.has_id_of(&read.description) && it.copy.name != read.name)
                 .await?;

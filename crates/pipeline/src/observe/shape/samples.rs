@@ -87,6 +87,7 @@ impl Checks<'_> {
         let mut database = endpoint.connect(self.context.api.operator(), STATEMENT_TIMEOUT).await?;
 
         for table in view.selected() {
+            // A table without rules, or whose rules do not fit its columns, has no mask to try.
             let Ok(Some(shape)) = view.bind(table) else { continue };
             let columns = view.columns(table, Some(&shape));
             let mut sampler = TableSampler { database: &mut database, table };
@@ -104,6 +105,7 @@ impl Checks<'_> {
 
             if level == SchemaLevel::Full && columns.iter().any(has_masked_values) {
                 for name in self.try_checks(spec, view, &mut sampler, &columns).await? {
+                    // A partition's result also counts for the partitioned tables above it.
                     let names = view.tables.names_of(table).into_iter();
                     passed.extend(names.map(|table| (table, name.clone())));
                 }
@@ -129,6 +131,8 @@ impl Checks<'_> {
                 passed.push(check.name);
                 continue;
             };
+            // This constraint is not tried, so it has not passed. The caller rejects it only if one
+            // of its columns has a mask that could break it.
             let Some(masked) = inputs.iter().find(|it| check.applies_to_mask_of(it)) else {
                 continue;
             };
@@ -181,6 +185,8 @@ impl CheckConstraint {
             None => parts.map(|it| &it.column).collect(),
         };
 
+        // The destination never receives the original values of a column that the source connector
+        // masks, so such a column counts as missing.
         let sent = columns.iter().filter(|it| !it.is_masked_by_source);
         names.into_iter().map(|name| sent.clone().find(|it| name_of(it) == name.as_str())).collect()
     }
@@ -248,12 +254,14 @@ impl TableSampler<'_> {
         let mask = mask_of(column).filter(|it| matches!(it.spec(), MaskSpec::Fields(_)));
         let Some(mask) = mask else { return Vec::new() };
 
+        // The result is used only for a warning, so a failed query counts as an empty sample.
         let rows = self.rows(&[column], "TRUE").await.unwrap_or_default();
         let values: Vec<_> = rows.iter().flatten().flatten().map(String::as_str).collect();
         if values.is_empty() { Vec::new() } else { mask.absent_paths(&values) }
     }
 
-    /// Returns the check constraints that can be evaluated.
+    /// Returns the check constraints that can be evaluated. If the query fails, the list is empty,
+    /// and so no constraint passes.
     async fn checks(&mut self) -> Vec<CheckConstraint> {
         let engine = self.database.engine;
         let sql = match engine {
