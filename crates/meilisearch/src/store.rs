@@ -94,6 +94,7 @@ impl KeyedStore for MeilisearchStore {
         match space {
             Space::Rows => self.write_documents(&table.address.container, writes).await,
             Space::Replacement => {
+                // `begin_replacement` has set the index. Without one, the error restarts the task.
                 let replacement = self.replacement.clone().ok_or_else(superseded)?;
                 self.write_documents(&replacement.uid, writes).await
             }
@@ -107,6 +108,7 @@ impl KeyedStore for MeilisearchStore {
     async fn list(&mut self, table: &Table, space: Space, cursor: Option<&str>) -> Result<IdPage> {
         let listing = match space {
             Space::Unconfirmed => Listing::Set(self.unconfirmed(table)),
+            // The sink never lists a replacement. It fills one from the ids of `Space::Rows`.
             Space::Rows | Space::Replacement => Listing::Index(&table.address.container),
         };
         self.last_page = read::ids(&self.api, &listing, cursor).await?;
@@ -134,6 +136,7 @@ impl KeyedStore for MeilisearchStore {
     async fn remove(&mut self, table: &Table) -> Result<bool> {
         self.remove_index(&table.address.container).await?;
         self.claimed()?.writes.forget_index(&table.address.container);
+        // `true` tells the sink that the index is gone, so it need not delete each document.
         Ok(true)
     }
 
@@ -145,6 +148,8 @@ impl KeyedStore for MeilisearchStore {
         self.has_documents(&address.container).await
     }
 
+    /// Gives up the ownership of every recorded index that no table in `kept` uses. The documents
+    /// remain.
     async fn end_rights(&mut self, kept: &[Table]) -> Result<()> {
         for name in self.recorded_names().await? {
             if kept.iter().all(|table| table.address.container != name) {

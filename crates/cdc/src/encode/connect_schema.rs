@@ -175,27 +175,14 @@ impl Format {
     }
 
     fn build_schemas(&self, table: &TableSchema) -> ConnectSchemas {
-        let field =
-            |(_, column): (usize, &ColumnSchema)| (self.field_name(column), self.field(column));
-        let masked = |(index, column): (usize, &ColumnSchema)| {
-            let (name, schema) = field((index, column));
-            let schema = with_declared_type(schema, column);
-            match &column.mask {
-                None => (name, schema),
-                Some(Mask::Truncate(limit)) => {
-                    (name, schema.parameter("truncateLength", limit.to_string()))
-                }
-                Some(_) => (name, schema.parameter("masked", "true")),
-            }
-        };
-
-        let name_mode = self.modes.unwrap_or_default().schema_names;
-        let name = |suffix: &str| name_mode.adjust(&format!("{}.{suffix}", table.topic), true);
         let key = match table.key {
             Key::RowId => Schema::of_fields([("ROWID", Type::String.into())]),
-            _ => Schema::of_fields(table.key_columns().map(field)),
+            _ => Schema::of_fields(table.key_columns().map(|(_, column)| self.key_field(column))),
         };
-        let row = named(Schema::of_fields(table.captured().map(masked)), &name("Value"), None);
+        let key = named(key, &self.record_schema_name(table, "Key"), None);
+
+        let row = Schema::of_fields(table.captured().map(|(_, column)| self.row_field(column)));
+        let row = named(row, &self.record_schema_name(table, "Value"), None);
         let row = row.optional(true);
 
         let transaction = Schema::of_fields([
@@ -227,8 +214,33 @@ impl Format {
         };
         fields.extend(extra_fields.iter().map(|(name, kind)| (*name, optional(kind.clone()))));
 
-        let envelope = named(Schema::of_fields(fields), &name("Envelope"), Some(2));
-        ConnectSchemas { key: named(key, &name("Key"), None), row, source, transaction, envelope }
+        let envelope_name = self.record_schema_name(table, "Envelope");
+        let envelope = named(Schema::of_fields(fields), &envelope_name, Some(2));
+        ConnectSchemas { key, row, source, transaction, envelope }
+    }
+
+    /// Returns `<topic>.<suffix>`, adjusted for Avro if the settings ask for that.
+    fn record_schema_name(&self, table: &TableSchema, suffix: &str) -> String {
+        let name = format!("{}.{suffix}", table.topic);
+        let keeps_dots = true;
+        self.modes.unwrap_or_default().schema_names.adjust(&name, keeps_dots)
+    }
+
+    /// Returns the name and the schema of a column in a record's key.
+    fn key_field(&self, column: &ColumnSchema) -> (String, Schema) {
+        (self.field_name(column), self.field(column))
+    }
+
+    /// Returns the name and the schema of a column in a row. Unlike a key's field, it has
+    /// parameters for the column's declared type and its mask.
+    fn row_field(&self, column: &ColumnSchema) -> (String, Schema) {
+        let schema = with_declared_type(self.field(column), column);
+        let schema = match &column.mask {
+            None => schema,
+            Some(Mask::Truncate(limit)) => schema.parameter("truncateLength", limit.to_string()),
+            Some(_) => schema.parameter("masked", "true"),
+        };
+        (self.field_name(column), schema)
     }
 
     /// Returns three schemas for a PostgreSQL logical decoding message: the record key, the nested
@@ -274,9 +286,11 @@ impl Format {
     }
 
     pub(super) fn field_name(&self, column: &ColumnSchema) -> String {
-        self.modes.unwrap_or_default().field_names.adjust(&column.name, false)
+        let keeps_dots = false;
+        self.modes.unwrap_or_default().field_names.adjust(&column.name, keeps_dots)
     }
 
+    /// Returns the schema that a column has in both keys and rows, with its default value.
     fn field(&self, column: &ColumnSchema) -> Schema {
         let mut schema = type_schema(&column.logical_type, self.modes.as_ref());
         if let Some(Conversion::Charset(name)) = &column.conversion {
@@ -286,6 +300,8 @@ impl Format {
         schema.optional(column.is_optional).with_default(default.unwrap_or_default())
     }
 
+    /// Returns the schema of the envelope's `source`. `is_binlog` selects the layout of Debezium's
+    /// MySQL and MariaDB connectors, which has no `schema` and requires the binary log position.
     fn source_schema(&self, is_binlog: bool) -> Schema {
         let not_snapshot = highwater_data::Value::text("false");
         let common = [

@@ -1,4 +1,17 @@
 //! Applies a selection to the records of a task's trail.
+//!
+//! A selection has *lists* of tables and columns, and shaping *rules*: conditions and masks. A
+//! *shape* is the rules bound to one version of a table. A version is *unbound* if the rules do not
+//! suit it. A destination either keeps a *copy* of each table, or receives *events*.
+//!
+//! Each record takes two steps:
+//!
+//! 1. [`Narrower::narrow_from_cache`], or else [`Narrower::narrow`], decides whether the sink
+//!    receives the record, and removes its hidden values.
+//! 2. [`Narrower::queued`] updates the table's *omission*, which records what the copy lacks. A
+//!    copy is *misshaped* if it has rows from other rules, or has lost a change.
+//!
+//! A destination of events has no omissions. It receives a gap record in place of a lost change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -105,9 +118,12 @@ pub(crate) struct Narrower {
     outdated: BTreeSet<String>,
     /// The value of the selector's change counter from which `refusals` and `warnings` were derived.
     selector_steps: Option<u64>,
+    /// The error text for each partitioned table that is only partly excluded, by the table's id.
     refusals: BTreeMap<String, String>,
     warnings: Vec<String>,
+    /// The tables whose rules cannot be applied, with the errors that the status shows.
     stops: ShapeStops,
+    /// The tables that the source has yet to describe. Until then, an unmatched rule may be right.
     awaited: AwaitedTables,
     /// `None` for a copy.
     events: Option<EventSelection>,
@@ -115,15 +131,18 @@ pub(crate) struct Narrower {
     cached: EnvelopePatterns<CachedDecision>,
 }
 
-/// Returns true for a record in the default format that has no header but `hw`.
-fn is_cacheable(record: &SinkRecord) -> bool {
+fn has_default_format(record: &SinkRecord) -> bool {
     let LogRecord { value, headers, .. } = &record.original;
-    headers.len() == 1
-        && record.is_raw()
+    record.is_raw()
         && value.as_deref().is_some_and(|it| is_source_envelope(stated_format(headers), it))
 }
 
-fn held_field(field: &str) -> CodedWarning {
+/// Returns true for a record in the default format that has no header but `hw`.
+fn is_cacheable(record: &SinkRecord) -> bool {
+    record.original.headers.len() == 1 && has_default_format(record)
+}
+
+fn held_field_warning(field: &str) -> CodedWarning {
     let text = format!(
         "`new: hold` leaves out the journal entries of {field}, which is no column of a captured table; \
          capture the table that has this field, or set `new: send`"
@@ -230,6 +249,8 @@ impl Narrower {
         self.refusals = selector.refusals();
         self.warnings = selector.warnings();
         self.warnings.extend(selector.outdated_names());
+
+        // A table has departed if it has a copy, but is no longer selected.
         let departed =
             selector.current().filter(|it| !it.is_selected && self.copies.contains(it.id()));
         let departed = Arc::new(departed.map(|it| it.table.table.clone()).collect());
@@ -333,13 +354,11 @@ impl Narrower {
 
         // Only an event of this trail can be narrowed, and with lists only one in the default format.
         let event = ChangeEvent::decode(*offset, key.as_deref(), value.as_deref(), headers).ok();
-        let has_default_format = record.is_raw()
-            && value.as_deref().is_some_and(|it| is_source_envelope(stated_format(headers), it));
         let event = event.filter(|it| {
-            it.server() == Some(&from.topic) && (has_default_format || !self.has_lists)
+            it.server() == Some(&from.topic) && (has_default_format(record) || !self.has_lists)
         });
         let read = event.and_then(|event| Some((event.schema_change().ok()?, event)));
-        let Some((mut change, event)) = read else {
+        let Some((change, event)) = read else {
             return if self.has_lists {
                 Err(foreign_record_error(original))
             } else {
@@ -363,64 +382,14 @@ impl Narrower {
         };
 
         self.refresh_from_selector();
-        let mut narrowed = Narrowed::whole(self.selector.lock().admits(&decision));
-        if let Some(reason) = self.unreported_wait(&decision, original, &event) {
-            narrowed.admission = Admission::Failed(Box::new(reason));
-        }
-
-        if narrowed.is_written()
-            && let Some(field) = JournalField::of(&event)
-            && !self.selector.lock().selects_field(&field)
-        {
-            narrowed.admission = Admission::Unselected;
-            narrowed.withheld = Some(field);
-        }
-
-        if narrowed.is_written()
-            && let Some(events) = &mut self.events
-            && !events.shows(&self.selector.lock(), &decision, &event)
-        {
-            narrowed.admission = Admission::Filtered;
-        }
-
-        if narrowed.is_written() && self.is_stopped(&decision, event.operation, original) {
-            narrowed.admission = Admission::Stopped;
-        }
-
+        let mut narrowed = self.admit(&decision, original, &event);
         if narrowed.is_written() {
             self.check_exclusions(&decision, &event)?;
-
-            // A newly selected table has no copy to rename. Its former name may belong to an unrelated
-            // table in the target, so the rename is removed from the schema change.
-            let is_newly_selected =
-                self.omissions.get(decision.id()).is_some_and(|it| it.lacks_rows)
-                    && !self.copies.contains(decision.id());
-            let has_edited_change = is_newly_selected && change.is_some();
-            if let Some(change) = change.as_mut().filter(|_| is_newly_selected) {
-                change.actions.retain(|it| !matches!(it, SchemaAction::TableRenamed { .. }));
-            }
-
-            if let Some(shape) = decision.bound_shape() {
-                match shape.apply_with(original, &event, change) {
-                    Ok(Some(shaped)) => narrowed.record = Some(SinkRecord::raw(shaped)),
-                    Ok(None) => narrowed.admission = Admission::Filtered,
-                    Err(error) => narrowed.admission = Admission::Failed(Box::new(error)),
-                }
-            } else if has_default_format && (has_edited_change || !decision.hidden.is_empty()) {
-                let record = record::narrowed(original, &event, change, &decision);
-                narrowed.record =
-                    Some(SinkRecord::raw(record.ok_or_else(|| foreign_record_error(original))?));
-            }
-
-            // A statement can quote the values of any table.
-            if self.hides_values && decision.shape.is_none() {
-                let sent = narrowed.record.as_ref().map_or(original, |it| &it.original);
-                if let Some(record) = shape::without_statements(sent) {
-                    narrowed.record = Some(SinkRecord::raw(record));
-                }
-            }
+            self.rewrite(&mut narrowed, record, &event, change, &decision)?;
         }
 
+        // This precedes the next step, which turns a lost event into a written gap record. That
+        // result must not be cached.
         self.remember(record, &event, &decision, &narrowed);
         self.report_lost_event(&mut narrowed, original, &event, &decision)?;
 
@@ -432,7 +401,85 @@ impl Narrower {
         Ok(narrowed)
     }
 
-    /// No snapshot can give a destination of events the changes of a table that was released later.
+    /// Decides whether the sink receives a record, before the table's shape is applied to its rows.
+    /// The first reason against the record determines the result.
+    fn admit(
+        &mut self,
+        decision: &TableDecision,
+        record: &LogRecord,
+        event: &ChangeEvent<'_>,
+    ) -> Narrowed {
+        let mut narrowed = Narrowed::whole(self.selector.lock().admits(decision));
+        if let Some(reason) = self.unreported_wait(decision, record, event) {
+            narrowed.admission = Admission::Failed(Box::new(reason));
+        }
+
+        if narrowed.is_written()
+            && let Some(field) = JournalField::of(event)
+            && !self.selector.lock().selects_field(&field)
+        {
+            narrowed.admission = Admission::Unselected;
+            narrowed.withheld = Some(field);
+        }
+
+        if narrowed.is_written()
+            && let Some(events) = &mut self.events
+            && !events.shows(&self.selector.lock(), decision, event)
+        {
+            narrowed.admission = Admission::Filtered;
+        }
+
+        if narrowed.is_written() && self.is_stopped(decision, event.operation, record) {
+            narrowed.admission = Admission::Stopped;
+        }
+        narrowed
+    }
+
+    /// Stores in `narrowed` the admitted record without its hidden values, if that differs. The
+    /// table's shape can still filter the record, or fail for it.
+    fn rewrite(
+        &self,
+        narrowed: &mut Narrowed,
+        record: &SinkRecord,
+        event: &ChangeEvent<'_>,
+        mut change: Option<SchemaChange>,
+        decision: &TableDecision,
+    ) -> Result<()> {
+        let original = &record.original;
+
+        // A newly selected table has no copy to rename. Its former name may belong to an unrelated
+        // table in the target, so the rename is removed from the schema change.
+        let is_newly_selected = self.omissions.get(decision.id()).is_some_and(|it| it.lacks_rows)
+            && !self.copies.contains(decision.id());
+        let has_edited_change = is_newly_selected && change.is_some();
+        if is_newly_selected && let Some(change) = &mut change {
+            change.actions.retain(|it| !matches!(it, SchemaAction::TableRenamed { .. }));
+        }
+
+        if let Some(shape) = decision.bound_shape() {
+            match shape.apply_with(original, event, change) {
+                Ok(Some(shaped)) => narrowed.record = Some(SinkRecord::raw(shaped)),
+                Ok(None) => narrowed.admission = Admission::Filtered,
+                Err(error) => narrowed.admission = Admission::Failed(Box::new(error)),
+            }
+        } else if has_default_format(record) && (has_edited_change || !decision.hidden.is_empty()) {
+            let edited = record::narrowed(original, event, change, decision);
+            narrowed.record =
+                Some(SinkRecord::raw(edited.ok_or_else(|| foreign_record_error(original))?));
+        }
+
+        // A statement can quote the values of any table.
+        if self.hides_values && decision.shape.is_none() {
+            let sent = narrowed.record.as_ref().map_or(original, |it| &it.original);
+            if let Some(edited) = shape::without_statements(sent) {
+                narrowed.record = Some(SinkRecord::raw(edited));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the reason for a gap record, if the table waits for a review and the destination of
+    /// events has had no gap for it yet. No later snapshot can restore the changes that it misses.
     fn unreported_wait(
         &mut self,
         decision: &TableDecision,
@@ -520,14 +567,16 @@ impl Narrower {
             }
             Admission::Unselected => {
                 let old = self.omissions.get(decision.id());
+                let is_written = false;
                 let new = match &narrowed.withheld {
                     Some(field) => Omission::without_field(old, decision, field),
-                    None => Omission::after(old, decision, *operation, false),
+                    None => Omission::after(old, decision, *operation, is_written),
                 };
                 self.store_omission(new, &mut changed);
             }
             Admission::Stopped => self.note_lost(decision, *operation, offset, &mut changed),
             Admission::Failed(error) => {
+                // The status needs no error if a requested snapshot follows the record.
                 if !self.reporter.rebuilds.replaces(&decision.table.table, offset) {
                     self.stops.interrupt(decision, ShapeError::clone(error));
                 }
@@ -537,6 +586,7 @@ impl Narrower {
         changed.into()
     }
 
+    /// Updates a table's omission after a record that was written, or that its condition filtered.
     fn note_written(
         &mut self,
         decision: &TableDecision,
@@ -552,16 +602,18 @@ impl Narrower {
             self.stops.resume(decision);
         }
 
+        // A change of the rules is stored first, because it discards the running snapshot. A begin
+        // mark then starts one under the new rules, and so needs no offer of a rebuild.
         let new = Omission::under_rules(self.omissions.get(id), decision, has_copy);
         if new.as_ref().is_some_and(|new| new.is_misshaped) && operation != Operation::SnapshotBegin
         {
             self.reporter.rebuilds.note_misshaped(&decision.table.table);
         }
         self.store_omission(new, changed);
-        self.store_omission(
-            Omission::after(self.omissions.get(id), decision, operation, true),
-            changed,
-        );
+
+        let is_written = true;
+        let new = Omission::after(self.omissions.get(id), decision, operation, is_written);
+        self.store_omission(new, changed);
     }
 
     /// Stops a table whose copy lacks the effect of the record at `offset`.
@@ -579,6 +631,7 @@ impl Narrower {
         }
 
         for table in tables {
+            // Only the record's own table stops. Its children become misshaped, but continue.
             let is_own_table = table.id() == decision.id();
             let new = Omission::misshaped(self.omissions.get(table.id()), &table, is_own_table);
             if new.is_some() && !self.reporter.rebuilds.replaces(&table.table.table, offset) {
@@ -609,13 +662,16 @@ impl Narrower {
         // A table without a new record has not stored that its rules have changed.
         let mut omissions = committed.clone();
         for decision in selector.current().filter(|it| self.outdated.contains(it.id())) {
-            if let Some(new) = Omission::under_rules(committed.get(decision.id()), decision, true) {
+            let old = committed.get(decision.id());
+            let has_copy = true;
+            if let Some(new) = Omission::under_rules(old, decision, has_copy) {
                 new.store_in(&mut omissions);
             }
         }
 
         for omission in omissions.values() {
-            warnings.extend(selector.unreleasable_fields(omission).iter().map(|it| held_field(it)));
+            let held_fields = selector.unreleasable_fields(omission);
+            warnings.extend(held_fields.iter().map(|it| held_field_warning(it)));
             let Some(table) = selector.unfilled(omission) else { continue };
             append_fact(facts, "tables_unfilled", ", ", table);
             if self.stops.contains(table) || rebuilds.is_requested(table) {
