@@ -55,11 +55,16 @@ impl Name for TableName {
 /// Checks that a user-supplied SQL condition cannot break out of the parentheses that enclose it in
 /// a query. Uses MySQL's quoting rules.
 pub(crate) fn check_condition(condition: &str) -> Result<(), &'static str> {
+    // The shared check balances the parentheses, and rejects `--`, `/*` and `;`. It knows only
+    // standard SQL quoting, so the loop rejects the text that MySQL would read differently.
     highwater_cdc::snapshot::check_condition(condition)?;
+
     let mut quote = None;
     for letter in condition.chars() {
         match (quote, letter) {
+            // In MySQL, a backslash can escape the quote that ends a literal for the shared check.
             (_, '\0' | '\\') => return Err("contains a backslash or a NUL character"),
+            // These are part of a name for MySQL, but the shared check has counted them as syntax.
             (Some('`'), '\'' | '"' | '(' | ')') => {
                 return Err("contains a quote or a parenthesis between backticks");
             }

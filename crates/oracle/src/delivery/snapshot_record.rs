@@ -1,5 +1,12 @@
 //! Builds the records for snapshot rows. When all tables share one topic, it also builds the
 //! markers that begin and end each table's snapshot (rule R2).
+//!
+//! A record has two positions. The `position` argument is the source offset at which the connector
+//! resumes. The *position text* (`origin_text`) goes into the record's [`Origin`], and with an
+//! `index` identifies the record to consumers.
+//!
+//! Each method that looks up a table's [`Shape`] first appends the table's description record to
+//! `out`, if that version of the table is new.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -78,7 +85,7 @@ pub(crate) struct SnapshotStart {
 impl SnapshotStart {
     /// Returns the position text of the snapshot's first rows.
     pub(crate) fn position(&self) -> String {
-        place(Scn(self.scn))
+        position_text(Scn(self.scn))
     }
 
     /// Returns true for a change that was committed after the snapshot began. Its row may be in no
@@ -100,9 +107,10 @@ impl Delivery {
         out: &mut Vec<SourceRecord>,
     ) -> Result<(), OracleError> {
         let shape = self.snapshot_shape(table, index, layouts, position, out)?;
-        let place = place(table.point);
+        let origin_text = position_text(table.point);
         let mark = (SnapshotMark::Incremental, None);
-        let change = table.change((&shape, Op::Truncate), (&place, index), mark, &self.output);
+        let change =
+            table.change((&shape, Op::Truncate), (&origin_text, index), mark, &self.output);
         self.records.records(&change, |_| Arc::clone(position), out)
     }
 
@@ -117,9 +125,11 @@ impl Delivery {
         out: &mut Vec<SourceRecord>,
     ) -> Result<(), OracleError> {
         let shape = self.snapshot_shape(table, index, layouts, position, out)?;
-        let place = place(table.point);
+        let origin_text = position_text(table.point);
         let mark = (SnapshotMark::Incremental, None);
-        let change = table.change((&shape, Op::Truncate), (&place, index), mark, &self.output);
+        // No TRUNCATE is delivered. The change only supplies the tombstone's topic and headers.
+        let change =
+            table.change((&shape, Op::Truncate), (&origin_text, index), mark, &self.output);
         self.records.tombstone(&change, (partition, key), position, out)
     }
 
@@ -152,6 +162,7 @@ impl Delivery {
         let time_us = now_ms.saturating_mul(1_000);
         let table = SnapshotTable { table, version, point: scn, time_us };
         let op = Op::Gap { code: CHANGES_REPLACED, what };
+        // The gap takes the replaced change's origin, so the snapshot mark is discarded.
         let gap = table.change((&shape, op), at, (SnapshotMark::True, None), &self.output);
         self.records.records(&Change { origin, ..gap }, |_| position(1), out)
     }
@@ -177,13 +188,15 @@ impl Delivery {
         let slots = &self.images.after[..];
         let output = &self.output;
         let op = Op::Read(RowImage { shape: &shape, statement, slots, output, needs_key: false });
-        let place = place(table.point);
-        let change = table.change((&shape, op), (&place, index), (row.mark, row.row_id), output);
+        let origin_text = position_text(table.point);
+        let change =
+            table.change((&shape, op), (&origin_text, index), (row.mark, row.row_id), output);
         self.records.records(&change, |_| Arc::clone(position), out)?;
         if let Some(record) = out.last_mut() {
-            let own = headers::snapshot(&mut self.headers, &shape, table.point);
-            let context = std::mem::replace(&mut record.headers, own);
-            record.headers.extend(context);
+            // The snapshot's headers go before those that the record already has.
+            let snapshot_headers = headers::snapshot(&mut self.headers, &shape, table.point);
+            let other_headers = std::mem::replace(&mut record.headers, snapshot_headers);
+            record.headers.extend(other_headers);
         }
         Ok(())
     }
@@ -206,13 +219,17 @@ impl Delivery {
         }
         let shape = self.snapshot_shape(table, index, layouts, position, out)?;
         let point = table.point.to_string();
-        let place = place(table.point);
+        let origin_text = position_text(table.point);
         let op = match edge {
             SnapshotEdge::Begin => Op::SnapshotBegin(&point),
             SnapshotEdge::End => Op::SnapshotEnd(&point),
         };
-        let change =
-            table.change((&shape, op), (&place, index), (SnapshotMark::True, None), &self.output);
+        let change = table.change(
+            (&shape, op),
+            (&origin_text, index),
+            (SnapshotMark::True, None),
+            &self.output,
+        );
         self.records.records(&change, |_| Arc::clone(position), out)
     }
 
@@ -233,15 +250,20 @@ impl Delivery {
         }
         let shape = self.snapshot_shape(table, index, layouts, position, out)?;
         let op = Op::Gap { code, what };
-        let place = format!("gap.{:016x}", table.point.0);
-        let mut change =
-            table.change((&shape, op), (&place, index), (SnapshotMark::True, None), &self.output);
+        let origin_text = format!("gap.{:016x}", table.point.0);
+        let mut change = table.change(
+            (&shape, op),
+            (&origin_text, index),
+            (SnapshotMark::True, None),
+            &self.output,
+        );
+        // `SnapshotTable::change` always sets a mark, but this record belongs to no snapshot.
         change.origin.snapshot = None;
         self.records.records(&change, |_| Arc::clone(position), out)
     }
 
-    /// Appends the record of a schema change whose statement was not mined. Like a gap record, it is
-    /// not ordered within a redo thread.
+    /// Appends the record of a schema change whose statement was not mined. Like a gap record, it
+    /// is not ordered within a redo thread.
     pub(crate) fn unmined_ddl(
         &mut self,
         (table, change): (&SnapshotTable<'_>, &SchemaChange),
@@ -254,9 +276,10 @@ impl Delivery {
         let op = Op::Ddl { statement, is_inferred: true, change: Some(change) };
         // Several tables can be missing at one SCN, and each record needs its own identity.
         let id = change.table_id.as_deref().unwrap_or_default();
-        let place = format!("ddl.{:016x}.{id}", table.point.0);
+        let origin_text = format!("ddl.{:016x}.{id}", table.point.0);
         let mut record =
-            table.change((&shape, op), (&place, 0), (SnapshotMark::True, None), &self.output);
+            table.change((&shape, op), (&origin_text, 0), (SnapshotMark::True, None), &self.output);
+        // As for a gap, the mark is removed, because this record belongs to no snapshot.
         record.origin.snapshot = None;
         self.records.records(&record, |_| Arc::clone(position), out)
     }
@@ -269,24 +292,26 @@ impl Delivery {
         position: &Arc<dyn Position>,
         out: &mut Vec<SourceRecord>,
     ) -> Result<Arc<Shape>, OracleError> {
-        let place = place(table.point);
+        let origin_text = position_text(table.point);
         let version = (table.table, table.version);
-        self.shape(version, layouts, (&place, index), || Arc::clone(position), out)
+        self.shape(version, layouts, (&origin_text, index), || Arc::clone(position), out)
     }
 }
 
 impl<'a> SnapshotTable<'a> {
+    /// Builds a change of this table that has a snapshot mark, and no transaction or redo thread.
     fn change(
         &self,
         (shape, op): (&'a Shape, Op<'a, RowImage<'a>>),
-        (position, index): (&'a str, u64),
+        (origin_text, index): (&'a str, u64),
         (mark, row_id): (SnapshotMark, Option<&'a str>),
         output: &Output,
     ) -> Change<'a, RowImage<'a>, Source<'a>> {
         let time_us = self.time_us;
         let snapshot = Some(mark);
         let pdb = self.table.pdb.as_deref();
-        let origin = Origin { position, index, time_us, snapshot, ..Origin::default() };
+        let origin =
+            Origin { position: origin_text, index, time_us, snapshot, ..Origin::default() };
         let scn = self.point;
         let is_debezium = output.debezium.options.has_defaults;
         let source = Source { scn, address: None, transaction: None, row_id, pdb, is_debezium };
@@ -339,6 +364,6 @@ pub(crate) fn literal(form: Form, value: ColumnValue) -> Literal<'static> {
 }
 
 /// Returns the position text for rows of a snapshot at SCN `point`.
-fn place(point: Scn) -> String {
+fn position_text(point: Scn) -> String {
     format!("snapshot.{:016x}", point.0)
 }

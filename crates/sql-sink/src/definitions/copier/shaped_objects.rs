@@ -68,14 +68,35 @@ const PARTITION_KINDS: [&str; 3] = ["index", "check constraint", "foreign key"];
 /// The kinds through which the copy could read another database without the rules.
 const REMOTE_KINDS: [&str; 3] = ["FOREIGN DATA WRAPPER", "SERVER", "FOREIGN TABLE"];
 
-/// Lists PostgreSQL's views. Each row has the [`DumpEntry::key`], the name, the query and the
-/// statement that drops the view.
+/// Lists PostgreSQL's views. Each row has the fields of a [`CatalogView`].
 const VIEWS: &str =
     "SELECT concat(kind, ' ', nspname, '.', relname), relname, pg_get_viewdef(c.oid),
         format('DROP %s IF EXISTS %I.%I', kind, nspname, relname)
     FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace,
         concat(CASE relkind WHEN 'm' THEN 'MATERIALIZED ' END, 'VIEW') kind
     WHERE relkind IN ('v', 'm') AND c.oid >= 16384 ORDER BY c.oid DESC";
+
+/// A view or materialized view, as PostgreSQL's catalog describes it.
+#[derive(PartialEq, Eq)]
+struct CatalogView {
+    /// The view's [`DumpEntry::key`].
+    key: String,
+    name: String,
+    query: String,
+    drop_statement: String,
+}
+
+impl CatalogView {
+    async fn read_all(session: &mut ReadOnlySession) -> Result<Vec<Self>> {
+        let rows = CatalogSession::Separate(session).rows(VIEWS).await?;
+        let mut views = Vec::new();
+        for [key, name, query, drop_statement] in rows.into_iter().flat_map(<[String; 4]>::try_from)
+        {
+            views.push(Self { key, name, query, drop_statement });
+        }
+        Ok(views)
+    }
+}
 
 /// The source's objects that do not come with a shaped copy's tables.
 pub(crate) struct ShapedObjects {
@@ -103,6 +124,15 @@ impl ShapedObjects {
             ..entry.clone()
         });
         Self { entries: entries.collect(), unselected }
+    }
+
+    /// Returns the keys of the entries that the `script` creates, either after the initial snapshot
+    /// or at the cut-over.
+    fn planned_keys(&self, script: &Script) -> BTreeSet<String> {
+        let planned: BTreeSet<_> =
+            script.after.iter().chain(&script.at_cutover).map(|it| &it.name).collect();
+        let entries = self.entries.iter().filter(|it| planned.contains(&it.change().name));
+        entries.map(DumpEntry::key).collect()
     }
 
     /// Returns the name by which other definitions use an entry, and all the SQL that it runs.
@@ -364,6 +394,7 @@ impl Copier {
             }
         }
 
+        // `Script::after` has the statements that run after the initial snapshot.
         let Schedule { while_running, at_cutover, never } = objects.schedule(&gaps);
         for (entries, changes) in
             [(while_running, &mut script.after), (at_cutover, &mut script.at_cutover)]
@@ -420,11 +451,9 @@ impl Copier {
         // An object that uses a renamed table is already left out.
         names.retain(|table, _| self.settings.selection.copy_name(&table.to_string()).is_none());
 
-        // The rules affect none of the remaining objects. `new` also sets `has_column_rules` from
-        // the sink's settings, so the flag is cleared afterwards.
-        let has_column_rules = false;
-        let mut translator =
-            TableTranslator::new(&self.settings, [source, &target], &names, has_column_rules);
+        let mut translator = TableTranslator::new(&self.settings, [source, &target], &names, false);
+        // `new` turns this flag on if the sink has column rules, whatever its last argument is. The
+        // rules affect none of the remaining objects, so the translator must not omit them.
         translator.has_column_rules = false;
         script.add_others(&translator, &kept, &[]);
         Ok(script)
@@ -487,43 +516,41 @@ impl Copier {
         objects: &ShapedObjects,
         script: &Script,
     ) -> Result<()> {
-        // Only the views that Highwater created may be dropped.
+        // Only the views that are recorded as Highwater's may be dropped. The names in
+        // `preexisting` have no kind, and never include a materialized view.
         let mut state = runner.store().pipeline().await?;
         let preexisting = state.preexisting.iter().flatten().map(|name| format!("VIEW {name}"));
-        let copied = &state.dumped - &preexisting.collect::<BTreeSet<_>>();
+        let copied_keys = &state.dumped - &preexisting.collect::<BTreeSet<_>>();
 
-        let rows = CatalogSession::Separate(session).rows(VIEWS).await?;
-        let mut views: Vec<_> = rows.into_iter().flat_map(<[String; 4]>::try_from).collect();
-        views.retain(|[key, ..]| copied.contains(key));
-        if views.is_empty() {
+        let mut copies = CatalogView::read_all(session).await?;
+        copies.retain(|view| copied_keys.contains(&view.key));
+        if copies.is_empty() {
             return Ok(());
         }
 
-        // A copied view is current if the script still has it, and its row equals the source's.
+        // A copied view is current if the script still has it, and it equals the source's.
         let mut source = self.source_session().await?;
-        let mut originals = CatalogSession::Separate(&mut source).rows(VIEWS).await?;
-        let planned: BTreeSet<_> =
-            script.after.iter().chain(&script.at_cutover).map(|it| &it.name).collect();
-        let entries = objects.entries.iter().filter(|it| planned.contains(&it.change().name));
-        let wanted: BTreeSet<_> = entries.map(DumpEntry::key).collect();
-        originals.retain(|row| row.first().is_some_and(|key| wanted.contains(key)));
+        let mut current = CatalogView::read_all(&mut source).await?;
+        let planned_keys = objects.planned_keys(script);
+        current.retain(|view| planned_keys.contains(&view.key));
 
-        let candidates: Vec<_> = views
+        let candidates: Vec<_> = copies
             .iter()
-            .map(|[_, name, query, _]| Candidate { name: name.clone(), sql: query.clone() })
+            .map(|view| Candidate { name: view.name.clone(), sql: view.query.clone() })
             .collect();
-        let outdated = (0..views.len()).filter(|at| !originals.contains(&views[*at].to_vec()));
+        let outdated = (0..copies.len()).filter(|at| !current.contains(&copies[*at]));
         let drops = with_users(&candidates, outdated.collect()).into_iter().map(|at| {
-            let [_, name, _, sql] = &views[at];
-            DdlChange::new("removal of view", name, sql.clone())
+            let view = &copies[at];
+            DdlChange::new("removal of view", &view.name, view.drop_statement.clone())
         });
         runner.create_all(drops.collect()).await?;
 
-        // A view that the source has dropped is forgotten, so that the operator may create one of that name.
+        // A view that the source has dropped is forgotten, so that the operator may create one of
+        // that name.
         let in_source: BTreeSet<_> = objects.entries.iter().map(DumpEntry::key).collect();
         state
             .dumped
-            .retain(|key| in_source.contains(key) || views.iter().all(|[own, ..]| own != key));
+            .retain(|key| in_source.contains(key) || copies.iter().all(|view| view.key != *key));
         runner.store().set_pipeline(&state).await
     }
 }
