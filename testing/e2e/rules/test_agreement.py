@@ -199,6 +199,17 @@ class MySql(Agreement, unittest.TestCase):
     def sql(self, statements):
         return self.database.run(f"SET time_zone = '+00:00', sql_mode = ''; {statements}", "shop")
 
+    def test_json_value_of_an_object_in_text_is_the_servers(self):
+        self.sql("""CREATE TABLE notes (id int PRIMARY KEY, body text);
+            INSERT INTO notes VALUES (1, '{"a": {"b": 1}}'), (2, '{"a": [1]}'), (3, '{"a": 1}'), (4, '{}')""")
+        await_barrier(self.server, "shop")
+
+        condition = "json_value(body, '$.a') IS NULL"
+        rules = [{"action": "include", "filter": {"objectNames": ["*.notes"]}}]
+        rows, _ = self.preview(rules=rules, shape={"notes": {"where": condition}})
+        expected = self.sql(f"SELECT id FROM notes WHERE {condition} ORDER BY id")
+        self.assertEqual(sorted(str(row["id"]) for row in rows), expected.split())
+
     def test_a_copy_needs_whole_row_images(self):
         self.database.run("SET GLOBAL binlog_row_image = 'MINIMAL'")
         rules = [{"action": "include", "filter": {"where": {"c0": {"eq": True}}}}]

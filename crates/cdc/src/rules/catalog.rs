@@ -14,6 +14,8 @@ use crate::schema::described_types::{DescribedTypes, database_name};
 use crate::schema::{ColumnSchema, LogicalType};
 use crate::types::dialect_of;
 
+const MARIADB: &str = "mariadb";
+
 /// The name of the source report that holds a [`SourceCatalog`].
 pub const CATALOG_REPORT: &str = "rule-catalog";
 
@@ -83,6 +85,11 @@ impl SourceColumn {
         self.database = Some(database_name(dialect).to_owned());
     }
 
+    /// States that the column is in MariaDB, which has MySQL's dialect.
+    pub fn set_mariadb(&mut self) {
+        self.database = Some(MARIADB.to_owned());
+    }
+
     /// Applies the source's exclusions and masks. `tables` names the table and its parents.
     pub fn apply(&mut self, rules: &ColumnRules, tables: &[String]) {
         let mut schema = ColumnSchema::new(&self.described.name, LogicalType::Text, true);
@@ -94,8 +101,11 @@ impl SourceColumn {
 
 /// Returns the description of a catalog's table, with its types.
 pub(super) fn describe_columns(table: &str, columns: &[SourceColumn]) -> TableDescription {
-    let database = columns.iter().find_map(|column| dialect_of(column.database.as_deref()?));
-    let mut types = database.map(DescribedTypes::new).unwrap_or_default();
+    let database = columns.iter().find_map(|column| column.database.as_deref());
+    let mut types = match database.and_then(dialect_of) {
+        Some(Dialect::MySql) => DescribedTypes::of_mysql(database == Some(MARIADB)),
+        dialect => dialect.map(DescribedTypes::new).unwrap_or_default(),
+    };
     for column in columns {
         if let Some(base) = &column.base_type {
             types.add_domain(&column.described.source_type, base.clone());

@@ -20,6 +20,9 @@ const NOTES_MEMBER: &str = "types";
 pub struct DescribedTypes {
     #[serde(skip_serializing_if = "Option::is_none")]
     database: Option<String>,
+    /// Whether a MySQL source's server is MariaDB. Earlier releases did not state it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) is_mariadb: Option<bool>,
     /// The meaning of each `source_type`.
     declared: BTreeMap<String, NotedType>,
     /// The type from which Debezium's formats are derived, where it is not the declared meaning.
@@ -204,6 +207,11 @@ impl DescribedTypes {
         Self { database: Some(database_name(dialect).to_owned()), ..Self::default() }
     }
 
+    /// Starts the types of a table in MySQL or MariaDB, which share one dialect.
+    pub fn of_mysql(is_mariadb: bool) -> Self {
+        Self { is_mariadb: Some(is_mariadb), ..Self::new(Dialect::MySql) }
+    }
+
     /// Reads the types that a description carries, if any.
     pub fn of(table: &TableDescription) -> Self {
         let member = table.notes.as_ref().and_then(|notes| notes.get(NOTES_MEMBER));
@@ -303,6 +311,7 @@ impl DescribedTypes {
             self.key.clone_from(&earlier.key);
         }
 
+        earlier.is_mariadb = self.is_mariadb.or(earlier.is_mariadb);
         match self.database {
             Some(_) => Self { database: self.database, key: self.key, ..earlier },
             None => earlier,

@@ -7,6 +7,7 @@ use highwater_cdc::source::Name as _;
 use highwater_connector::Dialect;
 use highwater_database::Engine;
 use highwater_database::internal::TakesEffect;
+use highwater_database::mysql::Flavor;
 
 use crate::catalog::{self, DictionaryLookup, Variables};
 use crate::error::Result;
@@ -45,7 +46,10 @@ pub(crate) async fn read(settings: &Settings) -> Result<SourceCatalog> {
             rules.types.apply(&[name.plain()], &mut schema, || own.declared_type());
             let mut column =
                 SourceColumn::new(&own.name, &own.sql_type, table.key.contains(&own.name));
-            column.set_database(Dialect::MySql);
+            match session.flavor {
+                Flavor::MySql => column.set_database(Dialect::MySql),
+                Flavor::MariaDb => column.set_mariadb(),
+            }
             column.described.json_type =
                 json_type(&schema.logical_type, settings.shared.modes.as_ref()).into();
             column.has_null_like_values = is_date && !own.is_nullable;

@@ -14,6 +14,7 @@ use highwater_cdc::schema::{
 };
 use highwater_cdc::source::{Name as _, Output};
 use highwater_connector::{Cascade, Column, ConnectorError, Position, TableIdentity};
+use highwater_database::mysql::Flavor;
 
 use crate::binlog::rows::Field;
 use crate::error::{DIALECT, Result};
@@ -190,19 +191,20 @@ impl<'a> TableShape<'a> {
     }
 
     /// Returns the table's schema version at position `at`. If the version is new, also publishes
-    /// it by appending a table description record to `output` (rule R4).
+    /// it by appending a table description record to the output (rule R4).
     pub(crate) fn describe(
         self,
-        settings: &Settings,
-        output: &mut Output,
+        cx: &mut Context,
+        flavor: Flavor,
         cascades: Vec<Cascade>,
         at: At<'_>,
         position: Arc<dyn Position>,
     ) -> Result<Described> {
+        let output = &mut cx.output;
         let topic = topic(output, self.name)?;
         self.check()?;
         let Self { name, definition, columns, key, followed } = self;
-        let modes = settings.shared.modes;
+        let modes = cx.settings.shared.modes;
         let pairs = definition.columns.iter().zip(&columns).enumerate();
         let listed =
             pairs.filter(|(index, (_, schema))| !schema.is_excluded || key.contains(index));
@@ -227,7 +229,7 @@ impl<'a> TableShape<'a> {
             identity: TableIdentity { hidden: followed.hidden, cascades, ..identity(definition) },
         };
 
-        let mut types = DescribedTypes::new(Engine::MySql);
+        let mut types = DescribedTypes::of_mysql(flavor == Flavor::MariaDb);
         types.add_schemas(&observed.columns, &columns, &key);
         let resolved = output.history.resolve_typed(&name.to_string(), observed, inputs, types, at);
         if resolved.fresh {

@@ -129,7 +129,7 @@ impl Tracker {
         let cascades = self.cascades(cx, name);
         let position = open.after(open.index);
         self.describe_children(cx, name, &cascades, at, &position)?;
-        shape.describe(&cx.settings, &mut cx.output, cascades, at, position)
+        shape.describe(cx, self.catalog.endpoint.flavor, cascades, at, position)
     }
 
     /// Publishes the first description of each table that the `cascades` of `parent` reach. Returns
@@ -171,7 +171,7 @@ impl Tracker {
             // A hidden key column is reported at the child's first row.
             if shape.check().is_ok() {
                 let position = Arc::clone(position);
-                shape.describe(&cx.settings, &mut cx.output, own_cascades, at, position)?;
+                shape.describe(cx, self.catalog.endpoint.flavor, own_cascades, at, position)?;
                 has_published = true;
             }
         }
@@ -212,7 +212,7 @@ impl Tracker {
         let cascades = self.cascades(cx, name);
         let has_new_children = self.describe_children(cx, name, &cascades, at, &position)?;
         let described =
-            shape.describe(&cx.settings, &mut cx.output, cascades, at, position.clone())?;
+            shape.describe(cx, self.catalog.endpoint.flavor, cascades, at, position.clone())?;
         // The point that was only peeked at is in use now, so it is allocated.
         if has_new_children || described.is_fresh || described.change.is_some() {
             next_point(cx, location);

@@ -16,11 +16,11 @@ pub(in crate::rules::shape) enum JsonAccess {
         result: JsonResult,
         is_jsonb: bool,
     },
-    /// `is_native` is true for the type `JSON`, which MariaDB lacks.
+    /// `is_mariadb` is `None` if the table's description does not tell the two servers apart.
     MySql {
         keys: Vec<String>,
         result: JsonResult,
-        is_native: bool,
+        is_mariadb: Option<bool>,
     },
 }
 
@@ -36,15 +36,17 @@ impl JsonAccess {
                     (Some(json), _) => unquoted(json).map(Some),
                 }
             }
-            Self::MySql { keys, result, is_native } => {
+            Self::MySql { keys, result, is_mariadb } => {
                 match (mysql_member(document, keys)?, result) {
                     (Some(json), JsonResult::Json) => Ok(Some(json.to_owned())),
                     (None, _) | (Some("null"), JsonResult::Scalar) => Ok(None),
                     // For an object or an array, `JSON_VALUE` returns NULL in MariaDB, and its text in MySQL.
-                    (Some(json), JsonResult::Scalar)
-                        if !is_native && json.starts_with(['{', '[']) =>
-                    {
-                        Ok(None)
+                    (Some(json), JsonResult::Scalar) if json.starts_with(['{', '[']) => {
+                        match is_mariadb {
+                            Some(true) => Ok(None),
+                            Some(false) => Ok(Some(json.to_owned())),
+                            None => Err(Undecidable),
+                        }
                     }
                     // Unlike PostgreSQL's `->>`, `JSON_UNQUOTE` returns a JSON null as the text `null`.
                     (Some(json), _) => unquoted(json).map(Some),

@@ -57,7 +57,7 @@ impl ConditionScope<'_> {
             RowValue::Literal(_) => Err("apply functions only to columns".to_owned()),
             RowValue::Coalesce(values) => self.coalesce(values),
             RowValue::Apply(value, operation) => {
-                self.value(value)?.map(|value| apply(value, operation)).transpose()
+                self.value(value)?.map(|value| apply(value, operation, self.types)).transpose()
             }
         }
     }
@@ -175,6 +175,7 @@ fn text_of_constant(literal: &SqlLiteral, value_type: &ValueType) -> String {
 fn apply(
     (value, value_type): TypedValue,
     operation: &ValueOperation,
+    types: &DescribedTypes,
 ) -> Result<TypedValue, String> {
     match operation {
         ValueOperation::Lower => change_case((value, value_type), LetterCase::Lower),
@@ -203,10 +204,10 @@ fn apply(
                 JsonStep::Index(_) => None,
             };
             let keys = keys.ok_or("write a path of keys, such as '$.address.city'")?;
-            mysql_member((value, value_type), keys, *result)
+            mysql_member((value, value_type), keys, *result, types)
         }
         ValueOperation::Path(keys, result) => {
-            mysql_member((value, value_type), keys.clone(), *result)
+            mysql_member((value, value_type), keys.clone(), *result, types)
         }
     }
 }
@@ -259,6 +260,7 @@ fn mysql_member(
     (value, value_type): TypedValue,
     keys: Vec<String>,
     result: JsonResult,
+    types: &DescribedTypes,
 ) -> Result<TypedValue, String> {
     require(!value_type.is_postgres(), "write column ->> 'key'")?;
     require(
@@ -270,7 +272,8 @@ fn mysql_member(
     let is_document = is_native || value_type.is_text();
     require(is_document && value_type.member.is_none(), "give one path to a column with JSON")?;
 
-    let access = JsonAccess::MySql { keys, result, is_native };
+    let is_mariadb = if is_native { Some(false) } else { types.is_mariadb };
+    let access = JsonAccess::MySql { keys, result, is_mariadb };
     Ok((value.with(TextOperation::Member(access)), member_type(value_type, result)))
 }
 

@@ -1,10 +1,12 @@
 //! Tests conditions on one value of a column `a`.
 
 use highwater_connector::Dialect::{self, MySql, Oracle, Postgres, SqlServer};
+use highwater_connector::TableDescription;
 use serde_json::json;
 
 use crate::rules::shape::{DestinationShape, RowCondition, ShapeError, ShapeSpec, TableShape};
-use crate::rules::{SourceCatalog, SourceColumn};
+use crate::rules::{Lineage, SourceCatalog, SourceColumn};
+use crate::schema::described_types::DescribedTypes;
 
 fn bind(dialect: Dialect, declared: &str, condition: &str) -> Result<TableShape, ShapeError> {
     let mut column = SourceColumn::new("a", declared, false);
@@ -89,12 +91,26 @@ fn remainders_members_and_elements_are_those_of_the_source() {
 }
 
 #[test]
-fn json_value_of_an_object_is_null_only_in_a_text_column() {
-    for (declared, expected) in [("longtext", true), ("json", false)] {
-        let shape = bind(MySql, declared, "json_value(a, '$.k') is null").unwrap();
+fn json_value_of_an_object_is_null_only_in_mariadb() {
+    let spec = json!({"t": {"where": "json_value(a, '$.k') is null"}}).to_string();
+    let shape = DestinationShape::new(ShapeSpec::parse(&spec).unwrap(), None).unwrap();
+
+    // `None` is an error. Release 0.5.0 described both servers with `new`.
+    for (types, declared, expected) in [
+        (DescribedTypes::of_mysql(true), "longtext", Some(true)),
+        (DescribedTypes::of_mysql(false), "longtext", Some(false)),
+        (DescribedTypes::new(MySql), "longtext", None),
+        (DescribedTypes::new(MySql), "json", Some(false)),
+    ] {
+        let columns = vec![SourceColumn::new("a", declared, false).described];
+        let mut table = TableDescription { table: "s.t".into(), columns, ..Default::default() };
+        types.store_in(&mut table);
+        let shape = shape.bind(&Lineage::default(), &table, &[]).unwrap().unwrap();
+
         for value in [r#"{"k": {"l": 1}}"#, r#"{"k": []}"#] {
-            assert_eq!(shape.matches(|_| Some(value)).unwrap(), expected, "{declared} {value}");
+            assert_eq!(shape.matches(|_| Some(value)).ok(), expected, "{declared} {value}");
         }
+        assert!(!shape.matches(|_| Some(r#"{"k": 1}"#)).unwrap());
     }
 }
 
