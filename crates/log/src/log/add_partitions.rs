@@ -22,17 +22,15 @@ impl Log {
     pub fn add_partitions(&self, name: &str, count: i32) -> Result<TopicInfo, LogError> {
         let mut catalog = self.inner.catalog.lock();
         self.inner.check_open()?;
-        let mut stored = self.inner.stored(&catalog, name)?;
+        let mut stored = self.inner.settled(&mut catalog, name)?;
         if !(stored.partitions + 1..=MAX_PARTITIONS).contains(&count) {
             return Err(LogError::InvalidPartitions { asked: count, most: MAX_PARTITIONS });
         }
 
-        self.inner.remove_unfinished_partitions(&mut catalog, name, &mut stored)?;
         let info = TopicInfo { partitions: count, ..stored.info(name)? };
         let added = self.inner.grow(&mut catalog, &info, &mut stored).inspect_err(|_| {
             // If the cleanup fails, the next attempt or start retries it.
-            let _ =
-                self.inner.remove_unfinished_partitions(&mut catalog, name, &mut stored.clone());
+            let _ = self.inner.settled(&mut catalog, name);
         })?;
         for partition in &added {
             open_new_partition(partition);
@@ -47,6 +45,22 @@ impl Log {
 }
 
 impl LogInner {
+    /// Returns the topic's catalog entry, after undoing a failed attempt to add partitions.
+    fn settled(&self, catalog: &mut Catalog, name: &str) -> Result<Stored, LogError> {
+        let mut stored = self.stored(catalog, name)?;
+        let served = self.topics.read().get(name).ok_or_else(|| unknown(name))?.info.partitions;
+        // A change of the catalog takes effect even if its folder's sync fails. The entry must
+        // stop listing the new partitions before their folders are removed.
+        if stored.partitions > served {
+            stored.growing_to = Some(stored.partitions);
+            stored.partitions = served;
+            catalog.put(name, stored.clone())?;
+        }
+
+        self.remove_unfinished_partitions(catalog, name, &mut stored)?;
+        Ok(stored)
+    }
+
     /// Creates the folders of the new partitions and records them in the catalog.
     fn grow(
         &self,

@@ -117,6 +117,13 @@ impl ModelFs {
         self.state().stop_after = changes;
     }
 
+    /// Ends the failures of [`Self::stop_after`], while the log keeps running.
+    pub fn resume(&self) {
+        let mut state = self.state();
+        state.stop_after = None;
+        state.stopped = false;
+    }
+
     /// Returns the number of operations that failed for lack of space or with an injected disk
     /// error.
     pub fn faults_fired(&self) -> u64 {

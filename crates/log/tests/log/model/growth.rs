@@ -59,3 +59,20 @@ fn leftover_partition_folders_are_removed_before_their_catalog_entry() {
         }
     }
 }
+
+#[test]
+fn a_topic_grows_after_its_disk_has_failed_during_an_earlier_attempt() {
+    for stop in 0..120 {
+        let context = format!("stopped after {stop}");
+        let bench = Bench::new(&[]);
+        bench.put();
+        bench.fs.stop_after(Some(stop));
+        let _ = bench.log.add_partitions("t", 3);
+        bench.fs.resume();
+
+        let again = bench.log.add_partitions("t", 4);
+        assert!(again.is_ok(), "{again:?}, {context}");
+        assert_eq!(check(&bench.log, &context), 4);
+        assert_eq!(check(&bench.lose_power(Loss::Some).log, &context), 4);
+    }
+}
