@@ -7,6 +7,7 @@ mod adoption;
 mod public_routines;
 mod rebuilds;
 mod shaped_objects;
+mod shaped_views;
 mod trial;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -415,10 +416,9 @@ impl Copier {
         let preexisting_views =
             preexisting.iter().flatten().map(|name| format!("VIEW {name}")).collect();
         adopt_dumped(runner, &(&dumped - &preexisting_views)).await?;
-        let can_block = |entry: &&DumpEntry| {
-            ["VIEW", "MATERIALIZED VIEW", "TRIGGER", "POLICY"].contains(&&*entry.kind)
-        };
-        dumped.extend(entries.into_iter().flatten().filter(can_block).map(DumpEntry::key));
+        // A shaped copy gets only some of its entries, and records each when it is created.
+        let blocking = self.entries.iter().flatten().filter(|entry| entry.can_block_changes());
+        dumped.extend(blocking.map(DumpEntry::key));
         let has_all_columns = !self.selection.has_column_rules;
         runner.store().set_pipeline(&SchemaCopyState { has_all_columns, dumped, preexisting }).await
     }
@@ -614,8 +614,8 @@ impl Copier {
                 outcome.omissions.into_iter().filter(|own| own.reason != Reason::AtCutover),
             );
         } else if let Some(objects) = &self.shaped_objects {
-            script =
-                Box::pin(self.follow_objects(runner, session, objects, &source.others)).await?;
+            script = Box::pin(self.follow_objects(runner, session, objects, &source.others, stage))
+                .await?;
             script.omissions.extend(outcome.omissions);
             if is_cutover {
                 script.after.append(&mut script.at_cutover);

@@ -71,6 +71,11 @@ impl DumpEntry {
         )
     }
 
+    /// Returns true for an object that can prevent a change of a column which it uses.
+    pub(super) fn can_block_changes(&self) -> bool {
+        matches!(self.kind.as_str(), "VIEW" | "MATERIALIZED VIEW" | "TRIGGER" | "POLICY")
+    }
+
     /// Returns `SCHEMA.NAME` of a view, or `SCHEMA.NAME(ARGUMENT TYPES)` of a routine.
     pub(super) fn replaceable_name(&self) -> Option<String> {
         if matches!(self.kind.as_str(), "FUNCTION" | "PROCEDURE" | "VIEW") {

@@ -12,16 +12,17 @@
 //! may replace or drop:
 //!
 //! - A *managed* table is one that Highwater created.
-//! - `dumped` lists the PostgreSQL objects that Highwater created, each as `KIND SCHEMA.NAME`.
 //! - `preexisting` lists the views and routines that the target had before, with another definition. They
 //!   are the user's.
 //! - The *ledger* lists the MySQL views and routines that Highwater created, each by its [`ledger_id`].
+//!   `shaped_views` keeps the record for PostgreSQL.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_database::ReadOnlySession;
 
-use super::Copier;
+use super::shaped_views::{self, ShapedViews};
+use super::{Copier, Stage};
 use crate::definitions::changes::DdlChange;
 use crate::definitions::differences::DefinitionLedger;
 use crate::definitions::dump::{self, DumpEntry, DumpPhase};
@@ -68,36 +69,6 @@ const PARTITION_KINDS: [&str; 3] = ["index", "check constraint", "foreign key"];
 /// The kinds through which the copy could read another database without the rules.
 const REMOTE_KINDS: [&str; 3] = ["FOREIGN DATA WRAPPER", "SERVER", "FOREIGN TABLE"];
 
-/// Lists PostgreSQL's views. Each row has the fields of a [`CatalogView`].
-const VIEWS: &str =
-    "SELECT concat(kind, ' ', nspname, '.', relname), relname, pg_get_viewdef(c.oid),
-        format('DROP %s IF EXISTS %I.%I', kind, nspname, relname)
-    FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace,
-        concat(CASE relkind WHEN 'm' THEN 'MATERIALIZED ' END, 'VIEW') kind
-    WHERE relkind IN ('v', 'm') AND c.oid >= 16384 ORDER BY c.oid DESC";
-
-/// A view or materialized view, as PostgreSQL's catalog describes it.
-#[derive(PartialEq, Eq)]
-struct CatalogView {
-    /// The view's [`DumpEntry::key`].
-    key: String,
-    name: String,
-    query: String,
-    drop_statement: String,
-}
-
-impl CatalogView {
-    async fn read_all(session: &mut ReadOnlySession) -> Result<Vec<Self>> {
-        let rows = CatalogSession::Separate(session).rows(VIEWS).await?;
-        let mut views = Vec::new();
-        for [key, name, query, drop_statement] in rows.into_iter().flat_map(<[String; 4]>::try_from)
-        {
-            views.push(Self { key, name, query, drop_statement });
-        }
-        Ok(views)
-    }
-}
-
 /// The source's objects that do not come with a shaped copy's tables.
 pub(crate) struct ShapedObjects {
     /// The objects of a PostgreSQL source. Empty for MySQL, whose catalog has them.
@@ -124,15 +95,6 @@ impl ShapedObjects {
             ..entry.clone()
         });
         Self { entries: entries.collect(), unselected }
-    }
-
-    /// Returns the keys of the entries that the `script` creates, either after the initial snapshot
-    /// or at the cut-over.
-    fn planned_keys(&self, script: &Script) -> BTreeSet<String> {
-        let planned: BTreeSet<_> =
-            script.after.iter().chain(&script.at_cutover).map(|it| &it.name).collect();
-        let entries = self.entries.iter().filter(|it| planned.contains(&it.change().name));
-        entries.map(DumpEntry::key).collect()
     }
 
     /// Returns the name by which other definitions use an entry, and all the SQL that it runs.
@@ -466,6 +428,7 @@ impl Copier {
         session: &mut ReadOnlySession,
         objects: &ShapedObjects,
         others: &[OtherObject],
+        stage: Stage,
     ) -> Result<Script> {
         let mut copies = self.namesakes(session).await?;
         // A column that was excluded after the first copy still exists, but must count as absent.
@@ -477,28 +440,42 @@ impl Copier {
             }
         }
 
-        let preexisting = runner.store().pipeline().await?.preexisting.unwrap_or_default();
+        let state = runner.store().pipeline().await?;
+        let mut preexisting = state.preexisting.clone().unwrap_or_default();
+        if copies.engine == Engine::MySql {
+            let script = self.plan_objects(objects, &copies, others, &preexisting).await?;
+            drop_outdated_objects(runner, session, &script).await?;
+            return Ok(script);
+        }
+
+        let views = ShapedViews::read(session, &mut self.source_session().await?, &state).await?;
+        preexisting.extend(views.kept_names());
         let script = self.plan_objects(objects, &copies, others, &preexisting).await?;
 
-        match copies.engine {
-            Engine::Postgres => self.drop_outdated_views(runner, session, objects, &script).await?,
-            Engine::MySql => drop_outdated_objects(runner, session, &script).await?,
-        }
+        let planned = entries_of(objects, script.after.iter().chain(&script.at_cutover));
+        runner.create_all(views.outdated(&planned)).await?;
+
+        // The caller creates these afterwards. Recording them first keeps them Highwater's in a crash.
+        let due = match stage {
+            Stage::Cutover => planned,
+            Stage::CaughtUp => entries_of(objects, script.after.iter()),
+        };
+        shaped_views::record(runner, session, views.own_keys(&due)).await?;
         Ok(script)
     }
 
-    /// Forgets the MySQL objects that were recorded before their creation, which the target then rejected.
+    /// Forgets the objects that were recorded before their creation, which the target then rejected.
     /// Otherwise the next pass would drop the operator's replacement as an outdated copy.
     pub(super) async fn forget_rejected(
         &self,
         runner: &mut DdlRunner<'_>,
         session: &mut ReadOnlySession,
     ) -> Result<()> {
-        if self.shaped_objects.is_none()
-            || self.settings.engine() != Engine::MySql
-            || runner.rejected.is_empty()
-        {
+        if self.shaped_objects.is_none() || runner.rejected.is_empty() {
             return Ok(());
+        }
+        if self.settings.engine() == Engine::Postgres {
+            return shaped_views::record(runner, session, Vec::new()).await;
         }
 
         let present = CatalogSession::Separate(session).others().await?;
@@ -506,53 +483,15 @@ impl Copier {
         forget_dropped(&mut ledger, &Script::default(), &present);
         runner.store().set_ledger(&ledger).await
     }
+}
 
-    /// Drops the copied views that the `script` lacks or that the source has changed, and those that
-    /// read them. `CREATE OR REPLACE` could not remove a column.
-    async fn drop_outdated_views(
-        &self,
-        runner: &mut DdlRunner<'_>,
-        session: &mut ReadOnlySession,
-        objects: &ShapedObjects,
-        script: &Script,
-    ) -> Result<()> {
-        // Only the views that are recorded as Highwater's may be dropped. The names in
-        // `preexisting` have no kind, and never include a materialized view.
-        let mut state = runner.store().pipeline().await?;
-        let preexisting = state.preexisting.iter().flatten().map(|name| format!("VIEW {name}"));
-        let copied_keys = &state.dumped - &preexisting.collect::<BTreeSet<_>>();
-
-        let mut copies = CatalogView::read_all(session).await?;
-        copies.retain(|view| copied_keys.contains(&view.key));
-        if copies.is_empty() {
-            return Ok(());
-        }
-
-        // A copied view is current if the script still has it, and it equals the source's.
-        let mut source = self.source_session().await?;
-        let mut current = CatalogView::read_all(&mut source).await?;
-        let planned_keys = objects.planned_keys(script);
-        current.retain(|view| planned_keys.contains(&view.key));
-
-        let candidates: Vec<_> = copies
-            .iter()
-            .map(|view| Candidate { name: view.name.clone(), sql: view.query.clone() })
-            .collect();
-        let outdated = (0..copies.len()).filter(|at| !current.contains(&copies[*at]));
-        let drops = with_users(&candidates, outdated.collect()).into_iter().map(|at| {
-            let view = &copies[at];
-            DdlChange::new("removal of view", &view.name, view.drop_statement.clone())
-        });
-        runner.create_all(drops.collect()).await?;
-
-        // A view that the source has dropped is forgotten, so that the operator may create one of
-        // that name.
-        let in_source: BTreeSet<_> = objects.entries.iter().map(DumpEntry::key).collect();
-        state
-            .dumped
-            .retain(|key| in_source.contains(key) || copies.iter().all(|view| view.key != *key));
-        runner.store().set_pipeline(&state).await
-    }
+/// Returns the dumped entries that `changes` create.
+fn entries_of<'a>(
+    objects: &'a ShapedObjects,
+    changes: impl Iterator<Item = &'a DdlChange>,
+) -> Vec<&'a DumpEntry> {
+    let names: BTreeSet<_> = changes.map(|change| &change.name).collect();
+    objects.entries.iter().filter(|entry| names.contains(&entry.change().name)).collect()
 }
 
 /// Drops the copied MySQL views and routines that differ from the `script`'s, and records as copied
