@@ -95,6 +95,15 @@ class LostServer(BankTest):
         self.assertEqual(self.old.run(PAY + COUNTS), "2 2")
         self.assertEqual(self.old.run("INSERT INTO labels VALUES (1, ''); SELECT HEX(body) FROM labels"), "610A09C3A9")
 
+    def test_a_role_does_not_let_the_user_replace_root_in_mariadb(self) -> None:
+        self.lose_with_triggers_of_root()
+        self.old.run("""GRANT TRIGGER, ALTER, CREATE, DROP ON bank.* TO app; REVOKE INSERT ON *.* FROM app;
+            CREATE ROLE writer; GRANT INSERT ON *.* TO writer; GRANT writer TO app; SET DEFAULT ROLE writer FOR app""")
+
+        printed = self.shell(f"{GIVE_UP} --accept-rejected")
+        self.old.run(statements(printed.partition("is live again")[2]) + PAY)
+        self.assertIn("trigger book was not restored", printed)
+
     def test_triggers_that_were_created_out_of_order_stop_the_return_in_mysql(self) -> None:
         self.move("mysql", NOTES)
         self.new.power(False)

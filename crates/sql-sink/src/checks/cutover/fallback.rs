@@ -206,6 +206,12 @@ impl SqlCutover<'_> {
                         error.what
                     ));
                     self.log.operator.note(&trigger.script());
+                    if !trigger.has_exact_script() {
+                        self.log.warn(&format!(
+                            "trigger {name} has carriage returns or other control characters, which the \
+                             script omits or shows as escapes; restore any that are inside a string"
+                        ));
+                    }
                     rejected.push(Rejected::new(format!("trigger {name}"), true));
                 }
             }
@@ -237,8 +243,10 @@ impl SqlCutover<'_> {
         let Some(definition) = trigger.without_root() else { return Err(denial) };
 
         // The body may use any database, and MySQL checks the definer's rights only when it fires.
+        // MariaDB gives a definer none of its roles, and leaves them out of this form of the statement.
+        let lines = writer.rows("SHOW GRANTS FOR CURRENT_USER").await?.concat();
         let folds_case = false;
-        let grants = ShownGrants::new(writer.rows("SHOW GRANTS").await?.concat(), folds_case);
+        let grants = ShownGrants::new(lines, folds_case);
         if !grants.covers_all_databases() {
             return Err(denial);
         }

@@ -70,6 +70,11 @@ impl SavedTrigger {
         );
         script.lines().map(safe_with_tabs).collect::<Vec<_>>().join("\n")
     }
+
+    /// Returns true if [`Self::script`] has the definition unchanged.
+    pub(super) fn has_exact_script(&self) -> bool {
+        self.script().contains(&self.definition)
+    }
 }
 
 /// Escapes every control character except the tab.
@@ -165,6 +170,15 @@ mod tests {
             let saved = [trigger("a", "BEFORE INSERT"), trigger("b", event)];
             assert_eq!(premature(&saved, &[saved[1].clone(), saved[0].clone()]), expected);
             assert!(premature(&saved, &saved).is_empty());
+        }
+    }
+
+    #[test]
+    fn a_script_is_exact_unless_it_would_need_a_control_character() {
+        for (text, is_exact) in [("a\n\té", true), ("a\r\nb", false), ("a\x1b", false)] {
+            let definition = format!("CREATE TRIGGER t SET NEW.b = '{text}'");
+            let trigger = SavedTrigger { definition, ..trigger("t", "BEFORE INSERT") };
+            assert_eq!(trigger.has_exact_script(), is_exact, "{text:?}");
         }
     }
 
