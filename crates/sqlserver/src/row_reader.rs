@@ -141,7 +141,8 @@ impl SqlServerRows {
         if !is_sample && let Some(column) = uncaptured {
             return Err(incomplete(format!(
                 "the table's capture instance lacks column {}, so its changes are not copied; \
-                 highwater doctor prints the remedy, and --ignore-columns compares the other columns",
+                 highwater doctor prints the remedy, and highwater verify --ignore-columns \
+                 compares the other columns",
                 column.name
             )));
         }

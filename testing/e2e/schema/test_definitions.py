@@ -136,7 +136,7 @@ class Definitions(CutoverTest):
                 self.replicate(source, target, FULL)
                 self.assert_moves(source, target)
             source, target = self.begin(sql, "--until-caught-up", engine)
-            self.assertIn("without --schema full", self.command("cutover", source, target))
+            self.assertIn("the full schema is not copied", self.command("cutover", source, target))
 
     def test_a_copy_in_another_schema_is_compared_under_its_own_names(self) -> None:
         sql = """CREATE TYPE mood AS ENUM ('a'); CREATE TABLE p (id serial PRIMARY KEY, mood mood DEFAULT 'a');

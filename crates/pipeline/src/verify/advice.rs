@@ -91,14 +91,15 @@ pub(crate) fn obstacle(
 
     Some(if !is_captured {
         format!(
-            "source {} does not capture {table}, so leave it out with --tables, or add it to the pipeline",
+            "source {} does not capture {table}, so add it to the pipeline, or name the other \
+             tables with highwater verify --tables",
             source.name
         )
     } else if sink.setting("write.mode") == "history" {
         format!("destination {} writes a history of changes, which cannot be verified", sink.name)
     } else if let Some(Connector { name, .. }) = transforming {
         format!(
-            "connector {name} has transforms, so pass the columns that they change to --ignore-columns"
+            "{name} has transforms, so pass the columns that they change to highwater verify --ignore-columns"
         )
     } else if lacks_schema && sink.setting("schema.evolution") == "none" {
         format!(

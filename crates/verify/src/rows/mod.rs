@@ -120,7 +120,8 @@ impl RowSource {
         let table = self.table(name)?.clone();
         if let Some(reason) = &table.uncaptured {
             let what = format!("the table is not copied, because {reason}");
-            return Err(incomplete(what + "; capture it, or name the other tables with --tables"));
+            let remedy = "capture it, or name the other tables with highwater verify --tables";
+            return Err(incomplete(format!("{what}; {remedy}")));
         }
         self.reader.layout(&table).await.map_err(failure)
     }

@@ -220,7 +220,7 @@ impl RowSides<'_> {
             let what = format!("values of column {column} that the connector does not deliver");
             // Without a key, the row in the target whose value must be ignored is unknown.
             if source.key.is_empty() {
-                let remedy = "pass the column to --ignore-columns";
+                let remedy = "pass the column to highwater verify --ignore-columns";
                 return Err(incomplete(format!("the table has no key, and has {what}; {remedy}")));
             }
             self.source.note_unchecked(name, what);

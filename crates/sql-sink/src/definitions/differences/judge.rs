@@ -47,7 +47,8 @@ impl DefinitionSurvey {
             differences.push(if !is_finished && is_pending() {
                 Difference::new(&key, format!("{state} until the cut-over"), Impact::Pending)
             } else if self.is_left_out(gap) {
-                Difference::new(&key, format!("{state} without --schema full"), Impact::Minor)
+                let what = format!("{state}, because the full schema is not copied");
+                Difference::new(&key, what, Impact::Minor)
             } else {
                 let impact = if self.is_essential(gap) { Impact::Essential } else { Impact::Minor };
                 Difference::new(&key, state, impact).with_sql(self.remedy(gap))
