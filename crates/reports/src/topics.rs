@@ -323,7 +323,7 @@ fn without_data(original: &TableDescription) -> serde_json::Value {
         }
     }
 
-    types.unwrap_or_default().store_in(&mut table);
+    types.unwrap_or_default().with_server_of(&original_types).store_in(&mut table);
     serde_json::json!(table)
 }
 

@@ -212,6 +212,12 @@ impl DescribedTypes {
         Self { is_mariadb: Some(is_mariadb), ..Self::new(Dialect::MySql) }
     }
 
+    /// Takes over whether `other` is from MySQL or from MariaDB.
+    #[must_use]
+    pub fn with_server_of(self, other: &Self) -> Self {
+        Self { is_mariadb: other.is_mariadb, ..self }
+    }
+
     /// Reads the types that a description carries, if any.
     pub fn of(table: &TableDescription) -> Self {
         let member = table.notes.as_ref().and_then(|notes| notes.get(NOTES_MEMBER));
