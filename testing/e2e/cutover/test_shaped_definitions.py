@@ -143,12 +143,13 @@ class ShapedDefinitions(BankTest):
     def test_the_operators_views_keep_the_names_of_the_sources(self) -> None:
         views = "CREATE VIEW {} AS SELECT {}; CREATE MATERIALIZED VIEW totals AS SELECT {};"
         self.start("postgres", CALLS + ";" + views.format("gone", 1, 1), where=OWN)
-        self.old.run("CREATE VIEW later AS SELECT 1; DROP VIEW gone")
-        self.new.run(views.format("of_boss", 7, 8) + "CREATE VIEW later AS SELECT 9")
+        # pg_dump creates a view that depends on a primary key in two steps.
+        self.old.run("CREATE VIEW later AS SELECT id, state FROM notes GROUP BY id; DROP VIEW gone")
+        self.new.run(views.format("of_boss", 7, 8) + "CREATE VIEW later AS SELECT 9 AS id, 'own' AS state")
 
         self.assertIn("view public.later", self.shell(PROMOTE, 3))
         self.shell(f"{PROMOTE} --accept-rejected")
-        self.assertEqual(self.new.run("TABLE of_boss; TABLE totals; TABLE later").split(), ["7", "8", "9"])
+        self.assertEqual(self.new.run("TABLE of_boss; TABLE totals; TABLE later").split(), ["7", "8", "9|own"])
         self.assertEqual(self.new.run("SELECT to_regclass('gone') IS NULL"), "t")
 
     def test_views_read_renamed_tables_and_columns(self) -> None:

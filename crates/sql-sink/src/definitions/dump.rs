@@ -78,11 +78,13 @@ impl DumpEntry {
 
     /// Returns `SCHEMA.NAME` of a view, or `SCHEMA.NAME(ARGUMENT TYPES)` of a routine.
     pub(super) fn replaceable_name(&self) -> Option<String> {
-        if matches!(self.kind.as_str(), "FUNCTION" | "PROCEDURE" | "VIEW") {
-            Some(format!("{}.{}", self.schema, self.name))
-        } else {
-            None
-        }
+        let name = match self.kind.as_str() {
+            "FUNCTION" | "PROCEDURE" | "VIEW" => &self.name,
+            // `pg_dump` can split a view's query off, as an entry that replaces the view.
+            "RULE" => self.name.strip_suffix(" _RETURN")?,
+            _ => return None,
+        };
+        Some(format!("{}.{name}", self.schema))
     }
 
     /// Returns an `Omission` which reports that this object was not created, because the target

@@ -1,8 +1,15 @@
 //! Tells Highwater's views in a shaped PostgreSQL copy from the operator's.
 //!
 //! Such a copy lacks the source's views that could show a hidden value, so its operator may create others
-//! under their names. Highwater replaces and drops only the views that the target's `dumped` lists, each by
-//! its [`DumpEntry::key`]. A key is added just before its object is created, and removed once the view is gone.
+//! under their names. The target's `dumped` lists Highwater's views, triggers and policies, each by its
+//! [`DumpEntry::key`]. Only those are dropped, here or by `obstacles` when one blocks a column's change.
+//!
+//! A pass takes these steps:
+//!
+//! 1. [`ShapedViews::read`] the views of both databases.
+//! 2. Plan the objects, without the operator's [`ShapedViews::kept_names`].
+//! 3. Drop the [`ShapedViews::outdated`] copies.
+//! 4. [`record`] the [`ShapedViews::own_keys`] of the objects that are due, and then create those.
 
 use std::collections::BTreeSet;
 
