@@ -7,7 +7,7 @@ use super::defaults::TransactionNulls;
 use super::output::RecordOutput;
 use super::stream::now_ms;
 use super::{Engine, Stopped};
-use crate::delivery::{Delivered, KeyOrder, KeyPlan, PositionAt};
+use crate::delivery::{Delivered, KeyOrder, KeyPlan};
 use crate::position::{CommitPoint, Skip, TransactionPositions};
 use crate::{Change, Committed, OracleError, RedoRow, Scn, Verb};
 
@@ -21,25 +21,19 @@ enum StaleCause {
 
 impl<O: RecordOutput> Engine<O> {
     pub(super) fn commit(&mut self, row: &RedoRow) -> Result<(), Stopped> {
-        if self.stream.transactions.ends_earlier_transaction(row) {
-            return Ok(());
+        if let Some(commit) = self.stream.begin_commit(&self.schema, &mut self.warnings, row)? {
+            self.publish(commit, row.time_us)?;
+            self.stream.end_commit(&commit);
         }
-        let key = row.transaction;
-        self.stream.transactions.warn_if_partial(&mut self.warnings, row);
-        self.stream.transactions.close_large_objects(&self.schema, key)?;
-        let commit = CommitPoint { key, at: row.at };
-        self.stream.progress.check_released(&commit)?;
-        self.stream.check_journal(&commit)?;
-        self.publish(commit, row.time_us)?;
-        self.stream.progress.unlist_journaled(key, row.at.scn);
         Ok(())
     }
 
     fn publish(&mut self, commit: CommitPoint, time_us: i64) -> Result<(), Stopped> {
         let CommitPoint { key, at } = commit;
-        let is_journaled = self.stream.transactions.journal.contains(key);
-        if let Some(entry) = self.stream.transactions.buffer.get(key) {
-            self.stream.transactions.journal.committed(entry, at);
+        let transactions = self.stream.transactions_mut();
+        let is_journaled = transactions.journal.contains(key);
+        if let Some(entry) = transactions.buffer.get(key) {
+            transactions.journal.committed(entry, at);
         }
         self.check_undone(&commit)?;
         self.resolve_opaque(&commit)?;
@@ -49,20 +43,17 @@ impl<O: RecordOutput> Engine<O> {
         let omits_deletes = output.debezium.skips_deletes() && !output.topics.are_per_table();
 
         let KeyPlan { order, unproven } =
-            self.stream.transactions.plan_keys(&self.schema, key, omits_deletes)?;
+            self.stream.transactions_mut().plan_keys(&self.schema, key, omits_deletes)?;
         let mut omitted = 0;
-        if omits_deletes && let Some(entry) = self.stream.transactions.buffer.get(key) {
+        if omits_deletes && let Some(entry) = self.stream.transactions().buffer.get(key) {
             omitted =
                 entry.surviving()?.filter(|change| !is_numbered(change, omits_deletes)).count()
                     as u64;
         }
 
-        let interrupted = self.trail_end.interrupted(
-            &self.stream.progress,
-            &mut self.stream.transactions,
-            &commit,
-        )?;
-        let Some(mut committed) = self.stream.transactions.buffer.commit(key, at, time_us)? else {
+        let interrupted = self.trail_end.interrupted(&mut self.stream, &commit)?;
+        let Some(mut committed) = self.stream.transactions_mut().buffer.commit(key, at, time_us)?
+        else {
             return Ok(());
         };
         if omitted > 0 {
@@ -79,7 +70,7 @@ impl<O: RecordOutput> Engine<O> {
             self.follow_renumbering(&interrupted, committed.count, is_reordered);
         }
         if !unproven.is_empty()
-            && self.stream.progress.skip(&commit, committed.count)? != Skip::Whole
+            && self.stream.progress().skip(&commit, committed.count)? != Skip::Whole
         {
             let cause =
                 format!("the redo does not tell which rows kept their keys in transaction {key}");
@@ -93,9 +84,9 @@ impl<O: RecordOutput> Engine<O> {
         };
         // A row that moves is a delete and an insert. Only a move between partitions changes a key.
         let unpaired = match omitted {
-            0 if is_reordered => self.stream.miner.objects().partitioned(),
+            0 if is_reordered => self.stream.objects().partitioned(),
             0 => BTreeSet::new(),
-            _ => self.stream.miner.objects().tables(),
+            _ => self.stream.objects().tables(),
         };
         let nulls = TransactionNulls::new(&committed, skip, unpaired);
         self.deliver(committed, &reinserted, halves, skip, positions, nulls)
@@ -103,11 +94,12 @@ impl<O: RecordOutput> Engine<O> {
 
     /// Responds to the tables in which a transaction has rolled back a change that cannot be found.
     fn check_undone(&mut self, commit: &CommitPoint) -> Result<(), Stopped> {
-        if self.stream.transactions.buffer.get(commit.key).is_none_or(|entry| entry.undos() == 0) {
+        if self.stream.transactions().buffer.get(commit.key).is_none_or(|entry| entry.undos() == 0)
+        {
             return Ok(());
         }
 
-        let Some(entry) = self.stream.transactions.buffer.settled(commit.key)? else {
+        let Some(entry) = self.stream.transactions_mut().buffer.settled(commit.key)? else {
             return Ok(());
         };
         let mut tables = Vec::from_iter(entry.doubtfully_undone().cloned());
@@ -116,7 +108,7 @@ impl<O: RecordOutput> Engine<O> {
             let version = self.schema.layouts.current(table);
             version.is_some_and(|it| !it.columns.iter().any(|column| column.column_type().is_lob()))
         });
-        if tables.is_empty() || self.stream.progress.skip(commit, u64::MAX)? == Skip::Whole {
+        if tables.is_empty() || self.stream.progress().skip(commit, u64::MAX)? == Skip::Whole {
             return Ok(());
         }
 
@@ -140,12 +132,10 @@ impl<O: RecordOutput> Engine<O> {
         mut nulls: TransactionNulls,
     ) -> Result<(), Stopped> {
         let commit = committed.commit.scn;
-        let mut emission =
-            self.stream.delivery.begin(committed, skip, position_at(positions.clone()));
+        let mut emission = self.stream.begin_delivery(committed, skip, &positions);
         emission.set_halves(halves);
         let now_ms = now_ms();
         let mut outdated = BTreeSet::new();
-        self.stream.outbox.begin_transaction();
         loop {
             let is_reinserted = reinserted.contains(&emission.index());
             let original = emission.original_verb();
@@ -174,33 +164,25 @@ impl<O: RecordOutput> Engine<O> {
                     if let Some(signal) = signal {
                         self.handle_debezium_signal(signal);
                     }
-                    emission.reposition(position_at(
-                        positions.rebased(&self.stream.progress.position().base),
-                    ));
+                    self.stream.reposition(&mut emission, &positions);
                 }
             } else if let Some(skipped) = emission.peeked() {
                 nulls.pass_over(skipped);
             }
 
-            let first = self.stream.outbox.records.len();
+            let first = self.stream.unflushed();
             let delivered = self.deliver_change(&mut emission, &positions, now_ms)?;
             if let Some(table) = emission.incomplete.take() {
-                self.stale.mark(&mut self.stream.progress, &table);
+                self.stale.mark(self.stream.offset_mut(), &table);
                 // The position that covers the dead letter must also hold the table's stale mark.
-                let marked = position_at(positions.rebased(&self.stream.progress.position().base));
-                let dead_letters = &self.stream.delivery.own_topics().dead_letters;
-                let added = self.stream.outbox.records.iter_mut().skip(first);
-                for record in added.skip_while(|record| record.topic != *dead_letters) {
-                    record.position = marked(emission.index());
-                }
-                emission.reposition(marked);
+                self.stream.reposition_from_dead_letter(first, &mut emission, &positions);
             }
 
             if delivered == Delivered::Whole {
                 self.stream.end_delivery();
                 return Ok(());
             }
-            self.stream.outbox.flush_if_full()?;
+            self.stream.flush_if_full()?;
         }
     }
 
@@ -227,10 +209,6 @@ impl<O: RecordOutput> Engine<O> {
         let cause = format!("values that the redo lacks cannot be read as of SCN {commit}");
         Ok(Some(StaleCause::Values(cause)))
     }
-}
-
-fn position_at(positions: TransactionPositions) -> PositionAt {
-    Box::new(move |changes| positions.at(changes))
 }
 
 /// Returns true if a change gets an index in its transaction.

@@ -7,10 +7,9 @@ use highwater_connector::remedy::internal::DISCARDS;
 
 use super::output::RecordOutput;
 use super::queries::Queries;
-use super::stream::now_ms;
+use super::state::OffsetFields;
 use super::{Engine, RecordPosition, Stopped};
-use crate::delivery::{DdlEffect, DdlEvent, OpsEvent, OpsKind};
-use crate::position::CommitPoint;
+use crate::delivery::{DdlEffect, DdlEvent};
 use crate::schema::ddl_words::words;
 use crate::schema::{Ddl, DdlClass, Effect, LastDdl, LayoutVersion, Skipped, classify};
 use crate::snapshot::SnapshotMode;
@@ -26,11 +25,11 @@ struct Announcement {
 impl<O: RecordOutput> Engine<O> {
     /// Reads the layouts of tables that became captured since the last step.
     pub(super) fn load_new_layouts(&mut self) -> Result<(), Stopped> {
-        let changes = self.stream.miner.take_table_changes();
+        let changes = self.stream.miner_mut().take_table_changes();
         self.follow_objects();
         self.note_successors();
         if !changes.added.is_empty() || std::mem::take(&mut self.migrations.has_new_names) {
-            self.following.note_objects(&self.settings.tables, self.stream.miner.objects());
+            self.following.note_objects(&self.settings.tables, self.stream.objects());
         }
 
         for table in &changes.added {
@@ -38,8 +37,7 @@ impl<O: RecordOutput> Engine<O> {
                 if !self.waiting.contains(table) {
                     self.note_appeared(table)?;
                 }
-                let position = self.stream.safe_position();
-                self.load_layout(table, &position)?;
+                self.load_layout_now(table)?;
                 self.update_defect_warning(table);
             }
         }
@@ -51,11 +49,9 @@ impl<O: RecordOutput> Engine<O> {
     /// Keeps a table's excluded and masked columns hidden after the table is renamed. This is
     /// needed because rows can appear under the new name before the RENAME statement is mined.
     pub(super) fn follow_objects(&mut self) {
-        for version in
-            self.schema.layouts.follow_objects(self.stream.miner.objects().table_numbers())
-        {
-            self.stream.delivery.forget(&version.table);
-            self.stream.transactions.redactor.forget(&version.table);
+        for version in self.schema.layouts.follow_objects(self.stream.objects().table_numbers()) {
+            self.stream.forget_table(&version.table);
+            self.stream.transactions_mut().redactor.forget(&version.table);
             self.schema.warn_of_hidden_columns(&mut self.warnings, &version);
         }
     }
@@ -82,7 +78,7 @@ impl<O: RecordOutput> Engine<O> {
 
         let was_waiting = self.waiting.end(&mut self.warnings, table);
         let mut last_ddl = self.stream.last_ddl(&layout)?;
-        let mut resume = self.stream.miner.cursor().clone();
+        let mut resume = self.stream.miner().cursor().clone();
         if self.schema.lacks_only_invisible(&mut self.stream, &layout)? {
             // Without marks, the dictionary's layout is adopted instead of reported as a missed DDL.
             resume.marks = Marks::None;
@@ -121,7 +117,7 @@ impl<O: RecordOutput> Engine<O> {
         let LastDdl::At(due) = last_ddl else { return Ok(()) };
         // A table that is read again needs no proof that the rows of dropped objects were not its own.
         if !(self.migrations.rereads && self.stale.contains(table)) {
-            self.stream.miner.expect_ddl(table, due);
+            self.stream.miner_mut().expect_ddl(table, due);
         }
 
         let is_outdated =
@@ -130,6 +126,12 @@ impl<O: RecordOutput> Engine<O> {
             self.schema.pending_layouts.insert(table.clone(), (layout, due));
         }
         Ok(())
+    }
+
+    /// Calls [`Self::load_layout`] with the present position.
+    pub(super) fn load_layout_now(&mut self, table: &TableName) -> Result<(), Stopped> {
+        let position = self.stream.safe_position();
+        self.load_layout(table, &position)
     }
 
     fn begin_layout(
@@ -175,22 +177,16 @@ impl<O: RecordOutput> Engine<O> {
     /// Emits the description of a table version unless it is already stored. Also warns about
     /// columns that are no longer excluded, and about hidden columns.
     pub(super) fn describe(&mut self, version: &LayoutVersion, position: &RecordPosition) {
-        let name = (&Arc::new(version.table.clone()), version.number);
-        self.stream.delivery.describe(
-            name,
-            &self.schema.layouts,
-            position,
-            &mut self.stream.outbox.records,
-        );
+        self.stream.describe(version, &self.schema.layouts, position);
         // A version that cannot be described is not stored, so the offset must keep its renames.
-        if self.stream.progress.position().base.renamed_columns.is_some()
-            && self.stream.delivery.description(version, &self.schema.layouts).is_some()
+        if self.stream.progress().position().base.renamed_columns.is_some()
+            && self.stream.description(version, &self.schema.layouts).is_some()
         {
             self.schema.layouts.note_described(version);
-            self.schema.store_renames(&mut self.stream.progress);
+            self.schema.store_renames(self.stream.offset_mut());
         }
 
-        let revealed = self.stream.delivery.take_revealed().into_iter().map(|column| {
+        let revealed = self.stream.take_revealed().into_iter().map(|column| {
             format!(
                 "column {column} is no longer excluded; consumers lack its values in existing rows \
                  until you request a snapshot of the table, {DISCARDS}"
@@ -210,7 +206,7 @@ impl<O: RecordOutput> Engine<O> {
     /// an operator moves the offset forward, the statement may therefore lie in the skipped redo.
     pub(super) fn adopt_layout(&mut self, table: &TableName) -> Result<(), Stopped> {
         let Some((layout, _)) = self.schema.pending_layouts.remove(table) else { return Ok(()) };
-        let resume = Cursor { scn: self.stream.miner.cursor().scn, marks: Marks::None };
+        let resume = Cursor { scn: self.stream.mined_to(), marks: Marks::None };
         let position = self.stream.safe_position();
         self.begin_layout(layout, LastDdl::LongAgo, &resume, &position)
     }
@@ -222,7 +218,7 @@ impl<O: RecordOutput> Engine<O> {
             .schema
             .pending_layouts
             .iter()
-            .filter(|(_, (_, due))| *due <= self.stream.miner.cursor().scn);
+            .filter(|(_, (_, due))| *due <= self.stream.mined_to());
         let overdue: Vec<_> = overdue.map(|(table, _)| table.clone()).collect();
         overdue.iter().try_for_each(|table| self.adopt_layout(table))
     }
@@ -235,7 +231,7 @@ impl<O: RecordOutput> Engine<O> {
         }
 
         let Some(table) = table_of_row(row) else { return Ok(()) };
-        if class == DdlClass::Partition && !self.stream.progress.was_acknowledged(row)? {
+        if class == DdlClass::Partition && !self.stream.progress().was_acknowledged(row)? {
             self.mark_exchanged(&table, sql);
         }
 
@@ -246,7 +242,7 @@ impl<O: RecordOutput> Engine<O> {
         if affects_name {
             self.redefinitions.note_statement(&table, &class);
         }
-        if affects_name && !self.stream.progress.was_acknowledged(row)? {
+        if affects_name && !self.stream.progress().was_acknowledged(row)? {
             self.follow_listed(row, &table, &class)?;
             self.follow_name(row, &table, &class)?;
         }
@@ -262,9 +258,9 @@ impl<O: RecordOutput> Engine<O> {
             _ if !self.settings.tables.captures(&table) => return Ok(()),
             DdlClass::Rename { to } => {
                 self.check_was_read(row, &table)?;
-                if !self.stream.progress.was_acknowledged(row)? {
+                if !self.stream.progress().was_acknowledged(row)? {
                     self.snapshots.follow_rename(
-                        &mut self.stream.progress,
+                        self.stream.offset_mut(),
                         &table,
                         &to.beside(&table),
                     );
@@ -288,10 +284,10 @@ impl<O: RecordOutput> Engine<O> {
             return Ok(());
         }
         if self.settings.snapshot.mode == SnapshotMode::Initial
-            && !self.stream.progress.was_acknowledged(row)?
+            && !self.stream.progress().was_acknowledged(row)?
         {
             self.stream
-                .progress
+                .offset_mut()
                 .add_pending_snapshots(rule!("snapshot.pending", Some(table.to_string()) => None));
         }
         self.apply_ddl(row, table, &DdlClass::Create, sql)
@@ -302,9 +298,8 @@ impl<O: RecordOutput> Engine<O> {
     /// Captured objects are looked up by their current names. A table that already had an
     /// uncaptured name at the lookup was therefore missing from the LogMiner query.
     fn check_was_read(&self, rename: &RedoRow, table: &TableName) -> Result<(), OracleError> {
-        let was_read =
-            rule!("objects.renamed", self.stream.miner.objects().holds(rename.object) => true);
-        if was_read || self.migrations.rereads || self.stream.progress.was_acknowledged(rename)? {
+        let was_read = rule!("objects.renamed", self.stream.objects().holds(rename.object) => true);
+        if was_read || self.migrations.rereads || self.stream.progress().was_acknowledged(rename)? {
             return Ok(());
         }
 
@@ -343,8 +338,8 @@ impl<O: RecordOutput> Engine<O> {
     ) -> Result<(), Stopped> {
         self.defaults.forget(table);
         let is_alter = words(sql).next().is_some_and(|word| word.is("ALTER"));
-        let may_move_rows = is_alter && !self.stream.progress.was_acknowledged(row)?;
-        self.snapshots.follow_ddl(&mut self.stream.progress, table, may_move_rows);
+        let may_move_rows = is_alter && !self.stream.progress().was_acknowledged(row)?;
+        self.snapshots.follow_ddl(self.stream.offset_mut(), table, may_move_rows);
         let before = self.schema.layouts.current(table).cloned();
         let mut layout = match class.reads_layout() {
             true => self.layout_after(row, class, table, before.as_deref())?,
@@ -401,7 +396,7 @@ impl<O: RecordOutput> Engine<O> {
             self.schema.pending_layouts.remove(table);
             self.update_defect_warning(table);
         }
-        if !self.stream.progress.was_acknowledged(row)? {
+        if !self.stream.progress().was_acknowledged(row)? {
             self.follow_staleness(&ddl, before.as_deref(), &effect);
         }
 
@@ -420,7 +415,7 @@ impl<O: RecordOutput> Engine<O> {
         }
 
         let announcement = self.announcement(row, &ddl, before.as_deref(), &effect)?;
-        self.report_ddl(row, table, &announcement.sql, &effect);
+        self.stream.report_ddl(row, table, &announcement.sql, &effect);
         let version =
             self.schema.layouts.current(table).or(before.as_ref()).map(|version| version.number);
         if let Some(version) = version
@@ -436,9 +431,9 @@ impl<O: RecordOutput> Engine<O> {
                 && self.migrations.rereads
                 && let Some(last) = before
             {
-                self.store_end(&last, Some(row.at));
+                self.stream.store_end(&last, Some(row.at), &mut self.schema.layouts);
             }
-            self.stream.delivery.forget(table);
+            self.stream.forget_table(table);
             if let Some(to) = renamed_to.filter(|to| self.settings.tables.captures(to)) {
                 return self.apply_ddl(row, &to, &DdlClass::Create, sql);
             }
@@ -451,7 +446,7 @@ impl<O: RecordOutput> Engine<O> {
     ///
     /// Queues a snapshot of the table if the settings allow one, and otherwise logs a warning.
     fn repair_unproven(&mut self, row: &RedoRow, version: &LayoutVersion) -> Result<(), Stopped> {
-        if !version.identity.is_unproven || self.stream.progress.was_acknowledged(row)? {
+        if !version.identity.is_unproven || self.stream.progress().was_acknowledged(row)? {
             return Ok(());
         }
         if self.migrations.rereads {
@@ -459,14 +454,14 @@ impl<O: RecordOutput> Engine<O> {
         } else if self.settings.snapshot.mode == SnapshotMode::Initial
             && !self.settings.output.topics.are_per_table()
         {
-            self.stream.progress.add_pending_snapshots([version.table.to_string()]);
+            self.stream.offset_mut().add_pending_snapshots([version.table.to_string()]);
         } else {
             self.outdated.warn_until_reread(
                 &mut self.warnings,
                 &version.table,
                 unproven(&version.table),
             );
-            self.stale.mark(&mut self.stream.progress, &version.table);
+            self.stale.mark(self.stream.offset_mut(), &version.table);
         }
         Ok(())
     }
@@ -501,8 +496,8 @@ impl<O: RecordOutput> Engine<O> {
 
         let layouts = &self.schema.layouts;
         let old = if *ddl.class == DdlClass::Create { None } else { before };
-        let old = old.and_then(|it| self.stream.delivery.description(it, layouts));
-        let mut new = after.as_deref().and_then(|it| self.stream.delivery.description(it, layouts));
+        let old = old.and_then(|it| self.stream.description(it, layouts));
+        let mut new = after.as_deref().and_then(|it| self.stream.description(it, layouts));
         if is_dropped {
             new.clone_from(&old);
             new.iter_mut().for_each(|last| last.identity.is_dropped = true);
@@ -521,8 +516,6 @@ impl<O: RecordOutput> Engine<O> {
         Ok(Announcement { sql, is_inferred, change })
     }
 
-    /// Publishes a DDL. A DDL commits implicitly, so its row counts as the commit of a transaction
-    /// with one change.
     fn publish_ddl(
         &mut self,
         row: &RedoRow,
@@ -531,10 +524,6 @@ impl<O: RecordOutput> Engine<O> {
         effect: &Effect,
         announcement: &Announcement,
     ) -> Result<(), Stopped> {
-        let commit = CommitPoint { key: row.transaction, at: row.at };
-        let Some((_, positions)) = self.stream.advance_to(commit, Some(row.at), 1)? else {
-            return Ok(());
-        };
         let event = DdlEvent {
             at: row.at,
             transaction: row.transaction,
@@ -550,27 +539,7 @@ impl<O: RecordOutput> Engine<O> {
             is_inferred: announcement.is_inferred,
             change: announcement.change.as_ref(),
         };
-        let position = positions.last();
-        Ok(self.stream.delivery.ddl(
-            &event,
-            &self.schema.layouts,
-            &position,
-            now_ms(),
-            &mut self.stream.outbox.records,
-        )?)
-    }
-
-    fn report_ddl(&mut self, row: &RedoRow, table: &TableName, sql: &str, effect: &Effect) {
-        let kind = match effect {
-            Effect::Next { .. } => OpsKind::DdlApplied,
-            _ => OpsKind::DdlSeen,
-        };
-        let details = vec![
-            ("table", table.to_string()),
-            ("scn", row.at.scn.to_string()),
-            ("sql", sql.to_owned()),
-        ];
-        self.stream.emit_event(&OpsEvent::new(kind, details));
+        self.stream.publish_ddl(&event, &self.schema.layouts)
     }
 }
 

@@ -9,7 +9,7 @@ use highwater_cdc::source::internal::warning_code;
 
 use super::Engine;
 use super::output::RecordOutput;
-use super::state::MAX_QUEUED;
+use super::state::{MAX_QUEUED, OffsetFields};
 use crate::TableName;
 use crate::delivery::{HeartbeatReason, OpsEvent, OpsKind};
 
@@ -20,7 +20,7 @@ impl<O: RecordOutput> Engine<O> {
     /// Handles a record of Debezium's signal topic. `value` is `None` if the record is addressed to
     /// another connector.
     pub(crate) fn debezium_signal(&mut self, offset: u64, value: Option<&[u8]>) {
-        self.stream.progress.base().debezium_signal_offset = Some(offset);
+        self.stream.offset_mut().base().debezium_signal_offset = Some(offset);
         if let Some(value) = value {
             self.handle_debezium_signal(Signal::of_record(value));
             // The snapshot report shows the signal's effect only once an offset has it.
@@ -37,7 +37,7 @@ impl<O: RecordOutput> Engine<O> {
     fn apply_action(&mut self, id: &str, action: Action) -> Result<(), String> {
         if !matches!(action, Action::Snapshot { .. }) {
             // The target snapshot may have been requested just before.
-            self.snapshots.begin_pending(&mut self.stream.progress);
+            self.snapshots.begin_pending(self.stream.offset_mut());
         }
 
         match action {
@@ -50,8 +50,7 @@ impl<O: RecordOutput> Engine<O> {
                 if !self.release_held() && !self.snapshots.progress().is_running() {
                     return Err("no snapshot is running".to_owned());
                 }
-                self.snapshots
-                    .change(&mut self.stream.progress, |it| it.progress.set_paused(false));
+                self.snapshots.change(self.stream.offset_mut(), |it| it.progress.set_paused(false));
                 self.stream.notify(Some(id), "RESUMED", Vec::new());
             }
             Action::Log(message) => tracing::info!(id, "signal: {}", message.escape_debug()),
@@ -68,9 +67,9 @@ impl<O: RecordOutput> Engine<O> {
         let is_initial = progress.is_running() && !is_pausable;
         match is_pausable {
             true => {
-                self.snapshots.change(&mut self.stream.progress, |it| it.progress.set_paused(true))
+                self.snapshots.change(self.stream.offset_mut(), |it| it.progress.set_paused(true))
             }
-            false => self.stream.progress.base().snapshots_held_by = Some(format!("{id:.200}")),
+            false => self.stream.offset_mut().base().snapshots_held_by = Some(format!("{id:.200}")),
         }
         if is_initial {
             let warning = "pause-snapshot does not pause the initial snapshot, only requested ones; \
@@ -101,7 +100,7 @@ impl<O: RecordOutput> Engine<O> {
     /// Lets queued snapshots begin. Returns true if a signal had kept them from it.
     pub(super) fn release_held(&mut self) -> bool {
         self.warnings.clear(UNPAUSED, "");
-        self.stream.progress.base().snapshots_held_by.take().is_some()
+        self.stream.offset_mut().base().snapshots_held_by.take().is_some()
     }
 
     fn queue(
@@ -144,7 +143,7 @@ impl<O: RecordOutput> Engine<O> {
         let mut replaced = Vec::from_iter(before.iter().map(|it| it.id.as_str()));
         replaced.retain(|id| queued.iter().all(|it| it.id != *id));
         replaced.dedup();
-        self.snapshots.change(&mut self.stream.progress, |it| it.progress.queued = queued);
+        self.snapshots.change(self.stream.offset_mut(), |it| it.progress.queued = queued);
         self.report_dequeued(&before);
         for request in replaced {
             self.stream.notify(
@@ -170,7 +169,7 @@ impl<O: RecordOutput> Engine<O> {
         }
 
         let waiting = self.snapshots.progress().queued.clone();
-        self.snapshots.change(&mut self.stream.progress, |snapshots| {
+        self.snapshots.change(self.stream.offset_mut(), |snapshots| {
             dequeue(&mut snapshots.progress.queued, &stopped);
             if snapshots.progress.request().is_some() {
                 stopped.iter().for_each(|table| snapshots.skip(table));

@@ -16,11 +16,11 @@ impl<O: RecordOutput> Engine<O> {
     pub(crate) fn check_hazards(&mut self) {
         self.note_work_tables();
         self.schema.warn_of_unmatched_settings(&mut self.warnings);
-        if self.settings.snapshot.mode == SnapshotMode::Only || self.stream.reachability.is_lost() {
+        if self.settings.snapshot.mode == SnapshotMode::Only || self.stream.is_lost() {
             return;
         }
         let tables = self.schema.captured().map(|version| version.table.clone()).collect();
-        let found = match self.stream.session.hazards(&tables) {
+        let found = match self.stream.session().hazards(&tables) {
             Ok(found) => found,
             Err(error) => return tracing::warn!("cannot check the database's logging: {error}"),
         };
@@ -35,7 +35,7 @@ impl<O: RecordOutput> Engine<O> {
     }
 
     fn note_work_tables(&mut self) {
-        let notice = work_table_notice(self.stream.miner.objects().work_tables());
+        let notice = work_table_notice(self.stream.objects().work_tables());
         if notice != self.migrations.work_tables
             && let Some(text) = &notice
         {
@@ -46,7 +46,7 @@ impl<O: RecordOutput> Engine<O> {
 
     /// Warns if the offset has fields that this release does not know.
     pub(crate) fn warn_of_unknown_fields(&mut self) {
-        if let Some(warning) = self.stream.progress.position().unknown_fields_warning() {
+        if let Some(warning) = self.stream.progress().position().unknown_fields_warning() {
             self.warnings.warn("unknown fields", warning_code::NEEDS_REVIEW, "offset", warning);
         }
     }

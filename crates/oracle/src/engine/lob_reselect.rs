@@ -9,6 +9,7 @@ use highwater_connector::remedy::internal::DISCARDS;
 
 use super::output::RecordOutput;
 use super::queries::Queries;
+use super::state::OffsetFields;
 use super::{Engine, EngineSettings, Stopped};
 use crate::delivery::{Form, is_real_row_id, redo_literal};
 use crate::schema::{LayoutVersion, Layouts, is_system_column};
@@ -73,7 +74,7 @@ impl<O: RecordOutput> Engine<O> {
         self.settings.snapshot.mode != SnapshotMode::Initial
             // The table's snapshot is running or queued.
             || self.snapshots.progress().wants(&name)
-            || self.stream.progress.pending_snapshots().0.contains(&name)
+            || self.stream.progress().pending_snapshots().0.contains(&name)
             // The table is newly captured and has not been read yet.
             || self.joins.is_joining(table)
             // Rows changed without records, for example by DDL.

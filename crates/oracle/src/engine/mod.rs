@@ -47,13 +47,13 @@ use crate::delivery::Output;
 use crate::mining::table_filter::{ColumnFilter, TableFilter};
 use crate::mining::{MiningError, MiningSettings, StagedStep, Step};
 use crate::schema::KeyRules;
-use crate::snapshot::{SnapshotMode, SnapshotSettings};
+use crate::snapshot::SnapshotSettings;
 use crate::transaction::age::AgeLimit;
 use crate::transaction::buffer::BufferSettings;
 use crate::transaction::journal::JournalSettings;
 use crate::transaction::lob::assembler::LobSettings;
 use crate::transaction::orphans::OrphanSettings;
-use crate::{Code, OracleError, Scn};
+use crate::{OracleError, Scn};
 use defaults::DictionaryDefaults;
 use lob_reselect::Reselector;
 use migration::{CheckTiming, Following, Migrations, RenameWarnings, TrailEnd};
@@ -62,8 +62,8 @@ use output::{Closed, RecordOutput};
 use queries::Queries;
 use snapshot_cleanup::SnapshotCleanup;
 use state::{
-    Departures, Joins, OutdatedCopies, Redefinitions, Schema, SnapshotSchedule, StaleMarks,
-    Successors, WaitingTables,
+    Departures, Joins, OffsetFields, OutdatedCopies, Redefinitions, Schema, SnapshotSchedule,
+    StaleMarks, Successors, WaitingTables,
 };
 use stream::ChangeStream;
 
@@ -203,21 +203,19 @@ impl<O: RecordOutput> Engine<O> {
     /// See [`Stopped`].
     pub fn turn(&mut self) -> Result<Turn, Stopped> {
         // Startup records must not wait for the first step, which may take long.
-        self.stream.outbox.flush()?;
+        self.stream.flush()?;
         self.read_chunks()?;
         self.has_found_changes = false;
-        let read = self.read();
-        if matches!(read, Ok(Step::Rows(_) | Step::Idle | Step::Scanned)) {
-            self.stream.reachability.note_success();
-        }
+        self.migrations.undecodable.clear();
 
-        let turn = match read {
+        let limit = self.snapshots.reader.barrier().unwrap_or(Scn::MAX);
+        let turn = match self.stream.read_step(&mut self.schema, limit, self.migrations.rereads) {
             Ok(Step::Rows(step)) => {
                 self.apply(*step)?;
                 Turn::Moved
             }
             Ok(Step::Scanned) => {
-                if self.stream.miner.has_undecoded_new_table() {
+                if self.stream.miner().has_undecoded_new_table() {
                     self.load_new_layouts()?;
                 }
                 Turn::Moved
@@ -235,22 +233,22 @@ impl<O: RecordOutput> Engine<O> {
         self.stream.abandon_transactions(&self.schema)?;
         self.stream.maintain_journal(&self.schema.layouts)?;
         self.stream.send_heartbeats()?;
-        self.stream.outbox.flush()?;
+        self.stream.flush()?;
         Ok(turn)
     }
 
     /// Runs the part of an iteration that needs no new redo.
     pub(crate) fn turn_without_mining(&mut self) -> Result<Turn, Stopped> {
-        self.snapshots.begin_pending(&mut self.stream.progress);
+        self.snapshots.begin_pending(self.stream.offset_mut());
         self.stream.maintain_journal(&self.schema.layouts)?;
         self.stream.send_heartbeats()?;
-        self.stream.outbox.flush()?;
+        self.stream.flush()?;
         Ok(Turn::Idle)
     }
 
     /// Returns true if only a new change in the database can give the engine work.
     pub(crate) fn is_idle(&self) -> bool {
-        self.stream.miner.is_caught_up() && !self.snapshots.reader.is_active()
+        self.stream.miner().is_caught_up() && !self.snapshots.reader.is_active()
     }
 
     /// Returns true if the engine knows of more work to do, so that its loop should continue
@@ -260,7 +258,7 @@ impl<O: RecordOutput> Engine<O> {
     /// range to mine, because every query of `CURRENT_SCN` and every change to an uncaptured table
     /// advances the SCN.
     pub(crate) fn has_backlog(&self) -> bool {
-        !self.stream.miner.is_caught_up() || self.snapshots.is_reading_chunks()
+        !self.stream.miner().is_caught_up() || self.snapshots.is_reading_chunks()
     }
 
     /// Returns the engine's current progress.
@@ -268,19 +266,19 @@ impl<O: RecordOutput> Engine<O> {
         let coded_warnings: Vec<_> =
             self.warnings.coded().chain(self.schema.rename_warnings()).collect();
         EngineProgress {
-            mined_to: self.stream.miner.cursor().scn,
-            resume: self.stream.progress.resume_scn(),
-            open_transactions: self.stream.transactions.buffer.len(),
-            journaled_transactions: self.stream.transactions.journal.len(),
-            buffered_bytes: self.stream.transactions.buffer.memory_bytes(),
-            spilled_bytes: self.stream.transactions.buffer.spilled_bytes(),
-            is_lost: self.stream.reachability.is_lost(),
-            has_tables: !self.stream.miner.objects().is_empty(),
+            mined_to: self.stream.mined_to(),
+            resume: self.stream.progress().resume_scn(),
+            open_transactions: self.stream.transactions().buffer.len(),
+            journaled_transactions: self.stream.transactions().journal.len(),
+            buffered_bytes: self.stream.transactions().buffer.memory_bytes(),
+            spilled_bytes: self.stream.transactions().buffer.spilled_bytes(),
+            is_lost: self.stream.is_lost(),
+            has_tables: !self.stream.objects().is_empty(),
             snapshot: self
                 .snapshots
                 .progress()
                 .explain()
-                .or_else(|| self.snapshots.explain_held(&self.stream.progress)),
+                .or_else(|| self.snapshots.explain_held(self.stream.progress())),
             events: self.warnings.events(),
             warnings: coded_warnings.iter().map(|warning| warning.text.clone()).collect(),
             coded_warnings,
@@ -297,89 +295,31 @@ impl<O: RecordOutput> Engine<O> {
         let scn = self.stream.query(|session| session.current_scn())?;
         self.check_migrations(CheckTiming::Now)?;
         // On a primary, the query itself advances the SCN.
-        Ok(if self.stream.miner.topology().is_standby() { scn.next() } else { scn })
+        Ok(if self.stream.miner().topology().is_standby() { scn.next() } else { scn })
     }
 
     /// Returns true if all commits before `end` have been passed to the `RecordOutput`, and no
     /// snapshot is waiting or running.
     pub(crate) fn has_delivered_before(&self, end: Scn) -> bool {
         let snapshot = self.snapshots.progress();
-        self.stream.miner.cursor().scn >= end
+        self.stream.mined_to() >= end
             && !snapshot.is_running()
             && snapshot.queued.is_empty()
-            && self.stream.progress.pending_snapshots().0.is_empty()
+            && self.stream.progress().pending_snapshots().0.is_empty()
             && !self.joins.has_joining()
             && !self.may_have_redefinition()
-    }
-
-    fn read(&mut self) -> Result<Step, MiningError> {
-        if self.settings.snapshot.mode == SnapshotMode::Only {
-            return Ok(Step::Idle);
-        }
-
-        self.schema.lagging.clear();
-        self.migrations.undecodable.clear();
-        self.stream.miner.limit(self.snapshots.reader.barrier().unwrap_or(Scn::MAX));
-        self.stream.miner.use_versions(&self.schema.layouts, !self.settings.columns.is_empty());
-        match self.read_decoded() {
-            // No dictionary matches the redo. Try the columns' stored positions, then placeholders.
-            Err(MiningError::Stop(mut error)) if error.code == Code::DictionaryUnavailable => {
-                let tables = std::mem::take(&mut self.schema.lagging);
-                if self.stream.miner.has_undecoded_new_table()
-                    || self
-                        .stream
-                        .miner
-                        .look_up_positions(&mut *self.stream.session, &self.schema.layouts)?
-                {
-                    return Ok(Step::Scanned);
-                }
-
-                if self.migrations.rereads {
-                    let mut open = self.stream.transactions.keys();
-                    return self.stream.miner.step_undecoded(&mut *self.stream.session, &mut open);
-                }
-                if !tables.is_empty() {
-                    error.what += &format!(" (tables: {})", ops_events::listed(&tables));
-                }
-                Err(error.into())
-            }
-            step => step,
-        }
-    }
-
-    /// Reads a mining step whose rows are all decoded, with a dictionary from the redo if needed.
-    fn read_decoded(&mut self) -> Result<Step, MiningError> {
-        let step = self
-            .stream
-            .miner
-            .step(&mut *self.stream.session, &mut self.stream.transactions.keys())?;
-        let Step::Lagging { tables, .. } = step else { return Ok(step) };
-        // Replayed rows need a version that was read before the table's next statement.
-        let mut versions = tables.iter().filter_map(|table| self.schema.layouts.current(table));
-        if versions.any(|version| !version.is_exact)
-            && self
-                .stream
-                .miner
-                .look_up_positions(&mut *self.stream.session, &self.schema.layouts)?
-        {
-            return Ok(Step::Scanned);
-        }
-
-        self.stream.report_replay(&tables);
-        self.schema.lagging = tables;
-        self.stream.miner.replay(&mut *self.stream.session, &mut self.stream.transactions.keys())
     }
 
     fn apply(&mut self, mut step: StagedStep) -> Result<(), Stopped> {
         self.load_new_layouts()?;
         for row in step.rows.by_ref() {
             self.row(row?)?;
-            self.stream.outbox.flush_if_full()?;
+            self.stream.flush_if_full()?;
         }
-        self.stream.miner.applied(step);
+        self.stream.miner_mut().applied(step);
         self.adopt_overdue_layouts()?;
-        let mined_to = self.stream.miner.cursor().scn.0;
-        let open_transactions = self.stream.transactions.buffer.len();
+        let mined_to = self.stream.mined_to().0;
+        let open_transactions = self.stream.transactions().buffer.len();
         tracing::debug!(mined_to, open_transactions, "applied a mining step");
         Ok(())
     }

@@ -55,7 +55,7 @@ impl<O: RecordOutput> Engine<O> {
         if row.operation != Operation::Unsupported || !self.schema.captures_booleans() {
             return Ok(false);
         }
-        let Some(table) = self.stream.miner.objects().table_of(row) else { return Ok(false) };
+        let Some(table) = self.stream.objects().table_of(row) else { return Ok(false) };
         let Some(version) = self.schema.layouts.current(&table) else { return Ok(false) };
         if !version.columns.iter().any(is_boolean) || self.waiting.contains(&table) {
             return Ok(false);
@@ -71,15 +71,16 @@ impl<O: RecordOutput> Engine<O> {
             sql: MARKER.into(),
             lobs: Vec::new(),
         };
-        self.stream.transactions.close_large_objects(&self.schema, row.transaction)?;
-        self.stream.transactions.buffer.add(row.transaction, marker, Instant::now())?;
-        self.stream.transactions.has_opaque_rows = true;
+        let transactions = self.stream.transactions_mut();
+        transactions.close_large_objects(&self.schema, row.transaction)?;
+        transactions.buffer.add(row.transaction, marker, Instant::now())?;
+        transactions.has_opaque_rows = true;
         Ok(true)
     }
 
     /// Replaces the first marker of each row with that row's change, and removes the others.
     pub(super) fn resolve_opaque(&mut self, commit: &CommitPoint) -> Result<(), Stopped> {
-        if !self.stream.transactions.has_markers(&self.stream.progress, commit)? {
+        if !self.stream.has_markers(commit)? {
             return Ok(());
         }
 
@@ -90,10 +91,10 @@ impl<O: RecordOutput> Engine<O> {
         // insert and a delete. With a single marker, the ROWID is wrong, so the row is unreadable.
         let mut absent = BTreeMap::new();
         let mut unreadable = BTreeMap::<Arc<TableName>, Change>::new();
-        for change in self.stream.transactions.buffer.take_changes(key, at)? {
+        for change in self.stream.transactions_mut().buffer.take_changes(key, at)? {
             let change = change?;
             if &*change.sql != MARKER {
-                self.stream.transactions.buffer.add(key, change, Instant::now())?;
+                self.stream.transactions_mut().buffer.add(key, change, Instant::now())?;
                 continue;
             }
 
@@ -111,7 +112,7 @@ impl<O: RecordOutput> Engine<O> {
             };
             match net {
                 NetChange::Changed(change) => {
-                    self.stream.transactions.buffer_change(&self.schema, key, change)?
+                    self.stream.transactions_mut().buffer_change(&self.schema, key, change)?
                 }
                 NetChange::Unchanged => {}
                 NetChange::Absent => drop(absent.insert(row, change)),
@@ -123,7 +124,7 @@ impl<O: RecordOutput> Engine<O> {
             if !self.migrations.rereads {
                 return Err(not_readable(&marker.table, at.scn).into());
             }
-            self.stream.transactions.buffer.add(
+            self.stream.transactions_mut().buffer.add(
                 key,
                 Change { sql: PLACEHOLDER.into(), ..marker },
                 Instant::now(),

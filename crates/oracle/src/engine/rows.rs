@@ -1,7 +1,6 @@
 //! Processes the redo rows that one LogMiner query returned, in redo order.
 
 use super::output::RecordOutput;
-use super::stream::now_ms;
 use super::{Engine, Stopped};
 use crate::delivery::{DeadLetter, OnDecodeError, OpsEvent, OpsKind};
 use crate::mining::StagedRow;
@@ -12,22 +11,21 @@ impl<O: RecordOutput> Engine<O> {
         let row = match row {
             StagedRow::Whole(row) => row,
             StagedRow::PartialRollback(row) => {
-                return self.stream.transactions.partial_rollback(&self.schema, &row);
+                return self.stream.transactions_mut().partial_rollback(&self.schema, &row);
             }
         };
-        self.stream.progress.applied(&row.at);
-        if rule!("journal.rows", self.stream.transactions.is_journaled(&row) => false) {
+        if !self.stream.admit(&row) {
             return Ok(());
         }
 
         self.has_found_changes |=
-            row.operation.is_content() && self.stream.miner.objects().holds(row.object);
+            row.operation.is_content() && self.stream.objects().holds(row.object);
         if self.buffer_opaque(&row)? || self.buffer_undecodable(&row)? {
             return Ok(());
         }
 
         match row.operation {
-            Operation::Start => self.stream.transactions.start(&row),
+            Operation::Start => self.stream.transactions_mut().start(&row),
             Operation::Insert => return self.change(row, Verb::Insert),
             Operation::Delete => return self.change(row, Verb::Delete),
             Operation::Update => return self.change(row, Verb::Update),
@@ -40,20 +38,8 @@ impl<O: RecordOutput> Engine<O> {
             | Operation::XmlEnd
             | Operation::StringBegin
             | Operation::StringWrite
-            | Operation::StringEnd => {
-                return self.stream.transactions.process_lob_piece(
-                    &self.schema,
-                    self.stream.miner.objects(),
-                    row,
-                );
-            }
-            Operation::Internal => {
-                return self.stream.transactions.process_internal_row(
-                    &self.schema,
-                    self.stream.miner.objects(),
-                    &row,
-                );
-            }
+            | Operation::StringEnd => return self.stream.process_lob_piece(&self.schema, row),
+            Operation::Internal => return self.stream.process_internal_row(&self.schema, &row),
             Operation::Commit => return self.commit(&row),
             Operation::Rollback => self.stream.rollback(&row),
             Operation::Ddl => {
@@ -68,10 +54,10 @@ impl<O: RecordOutput> Engine<O> {
     }
 
     fn change(&mut self, row: RedoRow, verb: Verb) -> Result<(), Stopped> {
-        let Some(table) = self.stream.miner.objects().table_of(&row) else { return Ok(()) };
+        let Some(table) = self.stream.objects().table_of(&row) else { return Ok(()) };
         self.check_object(&row, &table);
         if rule!("undo.row", row.is_undo => false) {
-            return self.stream.transactions.undo(&self.schema, row, verb, table);
+            return self.stream.transactions_mut().undo(&self.schema, row, verb, table);
         }
 
         let key = row.transaction;
@@ -81,7 +67,7 @@ impl<O: RecordOutput> Engine<O> {
         let is_decoded = row.status == 0 && !may_be_empty && !row.is_temporary();
         if is_decoded
             && !self.schema.pending_layouts.is_empty()
-            && !self.schema.is_lagging(self.stream.miner.objects(), &row, &table)
+            && !self.schema.is_lagging(self.stream.objects(), &row, &table)
         {
             // The online catalog decoded the row, so it has the dictionary's layout.
             self.adopt_layout(&table)?;
@@ -91,24 +77,25 @@ impl<O: RecordOutput> Engine<O> {
         }
 
         let change = self.schema.change_from_row(
-            self.stream.miner.objects(),
+            self.stream.objects(),
             row,
             verb,
             table,
             Image::Statement,
         )?;
-        if may_be_empty && self.stream.transactions.merge_empty_row(&self.schema, key, &change)? {
+        let transactions = self.stream.transactions_mut();
+        if may_be_empty && transactions.merge_empty_row(&self.schema, key, &change)? {
             return Ok(());
         }
-        if self.stream.transactions.has_large_objects(&self.schema, key, &change) {
-            return self.stream.transactions.process_row_piece(&self.schema, key, change);
+        if transactions.has_large_objects(&self.schema, key, &change) {
+            return transactions.process_row_piece(&self.schema, key, change);
         }
-        self.stream.transactions.close_large_objects(&self.schema, key)?;
-        self.stream.transactions.buffer_change(&self.schema, key, change)
+        transactions.close_large_objects(&self.schema, key)?;
+        transactions.buffer_change(&self.schema, key, change)
     }
 
     fn unsupported(&mut self, row: &RedoRow) -> Result<(), Stopped> {
-        let Some(table) = self.stream.miner.objects().table_of(row) else { return Ok(()) };
+        let Some(table) = self.stream.objects().table_of(row) else { return Ok(()) };
         if self.settings.output.on_decode_error == OnDecodeError::Fail {
             return Err(unsupported(row, &table).into());
         }
@@ -116,14 +103,8 @@ impl<O: RecordOutput> Engine<O> {
         // Without a layout, assume that the table has excluded columns.
         let has_excluded = self.settings.output.has_transforms()
             || version.is_none_or(|version| self.schema.layouts.has_excluded(version));
-        self.stale.mark(&mut self.stream.progress, &table);
-        let position = self.stream.safe_position();
-        let letter = DeadLetter::unsupported(row, &table, has_excluded);
-        self.stream.outbox.records.push(self.stream.delivery.dead_letter(
-            &letter,
-            position,
-            now_ms(),
-        ));
+        self.stale.mark(self.stream.offset_mut(), &table);
+        self.stream.emit_dead_letter(&DeadLetter::unsupported(row, &table, has_excluded));
         let details = vec![("table", table.to_string()), ("scn", row.at.scn.to_string())];
         self.stream.emit_event(&OpsEvent::new(OpsKind::UnsupportedRow, details));
         Ok(())

@@ -7,6 +7,7 @@ use highwater_cdc::snapshot::{Refusal, Request, Signal};
 
 use super::output::RecordOutput;
 use super::queries::Queries;
+use super::state::OffsetFields;
 use super::{Engine, Stopped};
 use crate::delivery::{OpsEvent, OpsKind};
 use crate::snapshot::{SnapshotMode, repair};
@@ -31,7 +32,7 @@ pub(crate) struct SignalTopic {
 impl<O: RecordOutput> Engine<O> {
     /// Returns the read positions in the connector's own signal topic and in Debezium's.
     pub(crate) fn signal_topics(&self) -> [SignalTopic; 2] {
-        let base = &self.stream.progress.position().base;
+        let base = &self.stream.progress().position().base;
         [
             SignalTopic { id: base.signal_topic.clone(), handled: base.signal_offset },
             SignalTopic {
@@ -44,14 +45,15 @@ impl<O: RecordOutput> Engine<O> {
     /// Sets the read positions in the connector's own signal topic and in Debezium's. Called after
     /// one of the topics was first seen or was replaced.
     pub(crate) fn set_signal_topics(&mut self, [own, debezium]: [SignalTopic; 2]) {
-        let base = self.stream.progress.base();
+        let base = self.stream.offset_mut().base();
         (base.signal_topic, base.signal_offset) = (own.id, own.handled);
         (base.debezium_signal_topic, base.debezium_signal_offset) = (debezium.id, debezium.handled);
     }
 
     /// Returns the offset of the first unhandled record in the signal topic.
     pub fn next_signal(&self) -> u64 {
-        self.stream.progress.position().base.signal_offset.map_or(0, |last| last.saturating_add(1))
+        let base = &self.stream.progress().position().base;
+        base.signal_offset.map_or(0, |last| last.saturating_add(1))
     }
 
     /// Handles the record at `offset` in the signal topic. `value` is `None` for a record addressed
@@ -62,7 +64,7 @@ impl<O: RecordOutput> Engine<O> {
     /// Same as [`turn`](Self::turn).
     pub fn signal(&mut self, offset: u64, value: Option<&[u8]>) -> Result<(), Stopped> {
         let Some(Signal { id, kind, request }) = value.map(Signal::read) else {
-            self.stream.progress.set_signal_offset(Some(offset));
+            self.stream.offset_mut().base().signal_offset = Some(offset);
             return Ok(());
         };
 
@@ -70,11 +72,11 @@ impl<O: RecordOutput> Engine<O> {
         let is_queued = matches!(request, Ok(Request::Snapshot { .. }))
             .then(|| self.snapshots.progress().is_running());
         let outcome = match (value.and_then(repair::of_signal), request) {
-            (Some(repair), _) => self.snapshots.queue_repair(&mut self.stream.progress, &repair),
+            (Some(repair), _) => self.snapshots.queue_repair(self.stream.offset_mut(), &repair),
             (None, Ok(request)) => self.execute_request(&id, request)?,
             (None, Err(refusal)) => Err(refusal),
         };
-        self.stream.progress.set_signal_offset(rule!("signal.once", Some(offset) => None));
+        self.stream.offset_mut().base().signal_offset = rule!("signal.once", Some(offset) => None);
         let queued = is_queued.filter(|_| outcome.is_ok()).map(|it| ("queued", it.to_string()));
         let (outcome, message) =
             outcome.map_or_else(Refusal::outcome_and_message, |done| ("ok", done));
@@ -82,20 +84,20 @@ impl<O: RecordOutput> Engine<O> {
         details.extend(queued);
         details.extend([("outcome", outcome.to_owned()), ("message", message)]);
         self.stream.emit_event(&OpsEvent::new(OpsKind::SignalAck, details));
-        Ok(self.stream.outbox.flush()?)
+        Ok(self.stream.flush()?)
     }
 
     fn execute_request(&mut self, id: &str, request: Request) -> Result<Outcome, Stopped> {
         if matches!(request, Request::Pause | Request::Stop) {
             // The snapshot may have been requested in the same batch of signals.
-            self.snapshots.begin_pending(&mut self.stream.progress);
+            self.snapshots.begin_pending(self.stream.offset_mut());
         }
 
         let was_held = request == Request::Resume && self.release_held();
         let done = match request {
             Request::Snapshot { tables, predicate } => return self.enqueue(id, &tables, predicate),
             Request::Baseline { tables } => {
-                return Ok(self.snapshots.begin_baseline(&mut self.stream.progress, id, &tables));
+                return Ok(self.snapshots.begin_baseline(self.stream.offset_mut(), id, &tables));
             }
             Request::RefreshTables => self.refresh_tables()?,
             Request::LogState => self.describe_state(),
@@ -106,7 +108,7 @@ impl<O: RecordOutput> Engine<O> {
                 return Ok(Err(Refusal::Rejected("no snapshot is running".to_owned())));
             }
             Request::Pause | Request::Resume => {
-                self.snapshots.change(&mut self.stream.progress, |it| {
+                self.snapshots.change(self.stream.offset_mut(), |it| {
                     it.progress.set_paused(request == Request::Pause)
                 });
                 self.snapshots.progress().explain().unwrap_or_default()
@@ -149,8 +151,8 @@ impl<O: RecordOutput> Engine<O> {
         let when = if is_running { "is queued after the snapshot that runs" } else { "begins" };
         let done = format!("A snapshot of {} {when}.", names.join(", "));
         let Some(predicate) = predicate else {
-            self.snapshots.note_request(&mut self.stream.progress, id, &names);
-            self.stream.progress.add_pending_snapshots(names);
+            self.snapshots.note_request(self.stream.offset_mut(), id, &names);
+            self.stream.offset_mut().add_pending_snapshots(names);
             return Ok(Ok(done));
         };
         if is_running {
@@ -166,21 +168,20 @@ impl<O: RecordOutput> Engine<O> {
                 ))));
             }
         }
-        self.snapshots.change(&mut self.stream.progress, |it| {
-            it.progress.begin(Some(names), Some(predicate))
-        });
+        self.snapshots
+            .change(self.stream.offset_mut(), |it| it.progress.begin(Some(names), Some(predicate)));
         Ok(Ok(done))
     }
 
     fn refresh_tables(&mut self) -> Result<String, Stopped> {
         let listed =
             self.stream.query(|session| Ok((session.table_objects()?, session.current_scn()?)))?;
-        let before = self.stream.miner.objects().tables();
-        self.stream.miner.take_objects(listed, None);
-        let after = self.stream.miner.objects().tables();
+        let before = self.stream.objects().tables();
+        self.stream.miner_mut().take_objects(listed, None);
+        let after = self.stream.objects().tables();
         if self.settings.snapshot.mode == SnapshotMode::Initial {
             self.stream
-                .progress
+                .offset_mut()
                 .add_pending_snapshots(after.difference(&before).map(|table| table.to_string()));
         }
         self.load_new_layouts()?;
@@ -189,7 +190,7 @@ impl<O: RecordOutput> Engine<O> {
 
     fn describe_state(&self) -> String {
         let progress = self.progress();
-        let mut open: Vec<_> = self.stream.transactions.buffer.entries().collect();
+        let mut open: Vec<_> = self.stream.transactions().buffer.entries().collect();
         open.sort_by_key(|entry| std::cmp::Reverse(entry.changes()));
         let largest = open.iter().take(MAX_LISTED_TRANSACTIONS).map(|entry| {
             format!(

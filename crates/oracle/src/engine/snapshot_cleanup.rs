@@ -12,11 +12,12 @@ use tokio::sync::mpsc::Receiver;
 use tokio::sync::mpsc::error::TryRecvError;
 
 use super::output::RecordOutput;
+use super::state::OffsetFields;
 use super::stream::ChangeStream;
 use super::{EngineSettings, RecordPosition, Stopped};
 use crate::delivery::{SnapshotEdge, SnapshotStart, SnapshotTable, ordered};
 use crate::schema::{LayoutVersion, Layouts};
-use crate::{OracleError, TableName, position};
+use crate::{OracleError, TableName};
 
 /// Interval at which the engine looks for the results of a search.
 const SEARCH_POLL: Duration = Duration::from_millis(5);
@@ -91,7 +92,7 @@ impl SnapshotCleanup {
     }
 
     /// Stores the point at which a table's snapshot begins, for the tombstones that will follow it.
-    pub(super) fn note_start(&self, offset: &mut position::Progress, table: &SnapshotTable<'_>) {
+    pub(super) fn note_start(&self, offset: &mut impl OffsetFields, table: &SnapshotTable<'_>) {
         let commits = offset.position().lanes.iter().filter_map(|lane| {
             let at = lane.mark?.commit.at;
             Some((at.thread.to_string(), ordered(at.thread, at.address?)))
@@ -112,17 +113,10 @@ impl SnapshotCleanup {
     ) -> Result<(), Stopped> {
         // A snapshot that an older release began has no start.
         let start = stream
-            .progress
+            .offset_mut()
             .change_snapshot_starts(|starts| starts.remove(&table.table.to_string()));
         let Some(start) = start else { return Ok(()) };
-        let search = stream.delivery.search(
-            (table, &start),
-            layouts,
-            position,
-            &mut stream.outbox.records,
-        )?;
-        let search = search.in_pdb(table.table.pdb.clone());
-        stream.outbox.flush()?;
+        let search = stream.prepare_search((table, &start), layouts, position)?;
         let Some(topics) = &self.topic_search else { return Ok(()) };
         let mut found = topics.start(position.offset(), search, start);
         let mut indexes = 0..;
@@ -130,21 +124,13 @@ impl SnapshotCleanup {
             match found.try_recv() {
                 Ok(Ok(Some(keys))) => {
                     for (key, index) in keys.into_iter().zip(&mut indexes) {
-                        let out = &mut stream.outbox.records;
-                        stream.delivery.snapshot_tombstone(
-                            (table, index),
-                            key,
-                            layouts,
-                            position,
-                            out,
-                        )?;
-                        stream.outbox.flush_if_full()?;
+                        stream.emit_tombstone((table, index), key, layouts, position)?;
                     }
                 }
                 // The search has finished.
                 Ok(Ok(None)) => return Ok(()),
                 Ok(Err(error)) => return Err(OracleError::again(error.what).into()),
-                Err(TryRecvError::Empty) => stream.outbox.outlet.wait(SEARCH_POLL)?,
+                Err(TryRecvError::Empty) => stream.wait(SEARCH_POLL)?,
                 Err(TryRecvError::Disconnected) => {
                     return Err(
                         OracleError::again("the search for deleted rows ended early").into()

@@ -36,7 +36,7 @@ impl<O: RecordOutput> Engine<O> {
     /// any chunk was delivered. In snapshot-only mode, chunks are delivered immediately.
     pub(super) fn deliver_due_chunks(&mut self) -> Result<bool, Stopped> {
         let is_streaming = self.settings.snapshot.mode != SnapshotMode::Only;
-        let reached = is_streaming.then_some(self.stream.miner.cursor().scn);
+        let reached = is_streaming.then_some(self.stream.mined_to());
         let mut has_delivered = false;
         while let Some(chunk) = self.snapshots.reader.take_due(reached) {
             has_delivered = true;
@@ -74,10 +74,10 @@ impl<O: RecordOutput> Engine<O> {
         let has_marks = repair.as_ref().is_none_or(|repair| repair.condition.is_none());
         let span = ChunkSpan::of(&chunk);
         if !is_baseline {
-            self.stale.note_reread(&mut self.stream.progress, span);
+            self.stale.note_reread(self.stream.offset_mut(), span);
             self.outdated.note_reread(&mut self.warnings, span);
         } else if has_marks {
-            self.stale.note_baseline(&mut self.stream.progress, span);
+            self.stale.note_baseline(self.stream.offset_mut(), span);
         }
 
         let reason = self.snapshots.read_reason(&chunk);
@@ -98,29 +98,24 @@ impl<O: RecordOutput> Engine<O> {
                     self.pass_edge(&table, edge, reason, progress, last_row.take())?;
                 }
                 Step::Advance(progress, _) => {
-                    self.snapshots.change(&mut self.stream.progress, |it| it.progress = progress)
+                    self.snapshots.change(self.stream.offset_mut(), |it| it.progress = progress)
                 }
                 Step::Row(row, index, mark, progress) => {
                     let base = before_rows
-                        .get_or_insert_with(|| Arc::new(self.stream.progress.position().clone()));
+                        .get_or_insert_with(|| Arc::new(self.stream.progress().position().clone()));
                     let position: RecordPosition =
                         Arc::new(SnapshotRowPosition(Arc::clone(base), progress));
                     let columns = &layout.columns[..];
                     let row_id = Some(&*row.row_id);
                     let row = SnapshotRow { columns, values: row.values, row_id, mark };
-                    let out = &mut self.stream.outbox.records;
-                    self.stream.delivery.snapshot_row(
-                        (&table, row),
-                        index,
-                        &self.schema.layouts,
-                        &position,
-                        out,
-                    )?;
-                    if let Some((repair, record)) = repair.as_ref().zip(out.last_mut()) {
+                    let layouts = &self.schema.layouts;
+                    let record =
+                        self.stream.emit_snapshot_row((&table, row), index, layouts, &position)?;
+                    if let Some((repair, record)) = repair.as_ref().zip(record) {
                         repair.address(record);
                     }
                     last_row = Some(position);
-                    self.stream.outbox.flush_if_full()?;
+                    self.stream.flush_if_full()?;
                 }
             }
         }
@@ -148,7 +143,7 @@ impl<O: RecordOutput> Engine<O> {
         let cleanup = self.cleanup_at(table.table, edge);
         if edge == SnapshotEdge::Begin {
             if self.cleanup_at(table.table, SnapshotEdge::End) == Cleanup::Tombstones {
-                self.cleanup.note_start(&mut self.stream.progress, table);
+                self.cleanup.note_start(self.stream.offset_mut(), table);
             }
         } else if cleanup == Cleanup::Tombstones {
             let position = last_row.unwrap_or_else(|| self.stream.safe_position());
@@ -160,30 +155,14 @@ impl<O: RecordOutput> Engine<O> {
             )?;
         }
 
-        self.snapshots.change(&mut self.stream.progress, |snapshots| snapshots.progress = progress);
-        let position = self.stream.safe_position();
+        self.snapshots.change(self.stream.offset_mut(), |snapshots| snapshots.progress = progress);
         let layouts = &self.schema.layouts;
-        let out = &mut self.stream.outbox.records;
-        match cleanup {
-            Cleanup::Nothing | Cleanup::Tombstones => {}
-            Cleanup::Truncate => {
-                self.stream.delivery.snapshot_truncate(table, index, layouts, &position, out)?
-            }
-            Cleanup::BeginMark | Cleanup::EndMark => {
-                self.stream.delivery.snapshot_edge(
-                    (table, edge),
-                    index,
-                    layouts,
-                    &position,
-                    out,
-                )?;
-                let Some(mark) = out.last_mut() else { return Ok(()) };
-                reason.attach(mark);
-                if self.snapshots.progress().is_baseline() {
-                    mark.headers.push((highwater_cdc::baseline::HEADER, "1".into()));
-                    repair::running(self.snapshots.progress()).inspect(|it| it.address(mark));
-                }
-            }
+        let mark = self.stream.emit_snapshot_edge((table, edge), index, cleanup, layouts)?;
+        let Some(mark) = mark else { return Ok(()) };
+        reason.attach(mark);
+        if self.snapshots.progress().is_baseline() {
+            mark.headers.push((highwater_cdc::baseline::HEADER, "1".into()));
+            repair::running(self.snapshots.progress()).inspect(|it| it.address(mark));
         }
         Ok(())
     }
@@ -218,7 +197,7 @@ impl<O: RecordOutput> Engine<O> {
                     && is_given_up(&name)
             });
         for table in Vec::from_iter(voided.cloned()) {
-            self.stale.mark(&mut self.stream.progress, &table);
+            self.stale.mark(self.stream.offset_mut(), &table);
         }
     }
 
@@ -247,10 +226,10 @@ impl<O: RecordOutput> Engine<O> {
     ) {
         let why = error.map_or_else(|| reason.to_owned(), |error| format!("{reason}: {error}"));
         self.snapshots
-            .change(&mut self.stream.progress, |snapshots| snapshots.skip(&table.to_string()));
+            .change(self.stream.offset_mut(), |snapshots| snapshots.skip(&table.to_string()));
         if self.snapshots.progress().is_baseline() {
             tracing::warn!("the baseline of {table} failed: {why}");
-            return self.snapshots.change(&mut self.stream.progress, |snapshots| {
+            return self.snapshots.change(self.stream.offset_mut(), |snapshots| {
                 snapshots.progress.last_baseline = None
             });
         }
@@ -262,14 +241,9 @@ impl<O: RecordOutput> Engine<O> {
     }
 
     pub(super) fn end_snapshot(&mut self, outcome: &str) {
-        self.snapshots.change(&mut self.stream.progress, Snapshots::end);
-        self.stream.progress.change_snapshot_starts(std::collections::BTreeMap::clear);
+        self.snapshots.change(self.stream.offset_mut(), Snapshots::end);
         self.warnings.clear(super::debezium_signals::UNPAUSED, "");
         self.scans.end_snapshot();
-        self.stream.session.end_snapshot();
-        self.stream.emit_event(&OpsEvent::new(
-            OpsKind::SnapshotComplete,
-            vec![("outcome", outcome.to_owned())],
-        ));
+        self.stream.end_snapshot(outcome);
     }
 }

@@ -34,8 +34,8 @@ impl<O: RecordOutput> Engine<O> {
     /// Reads the next chunk of snapshot rows, if a snapshot needs one. May read several chunks if
     /// the tables are small.
     pub(super) fn read_chunks(&mut self) -> Result<(), Stopped> {
-        self.snapshots.begin_pending(&mut self.stream.progress);
-        if !self.snapshots.reader.is_active() || self.stream.reachability.is_lost() {
+        self.snapshots.begin_pending(self.stream.offset_mut());
+        if !self.snapshots.reader.is_active() || self.stream.is_lost() {
             return Ok(());
         }
         let until = self.stream.query(|session| session.current_scn())?;
@@ -65,23 +65,20 @@ impl<O: RecordOutput> Engine<O> {
         let table = &version.table;
         let Some(layout) = self.stream.query(|session| session.layout(table))? else {
             // The table may have been renamed by a DDL that has not been mined yet.
-            if self.snapshots.awaits_ddl(table, until, self.stream.miner.cursor().scn) {
+            if self.snapshots.awaits_ddl(table, until, self.stream.mined_to()) {
                 return Ok(false);
             }
             // No snapshot could ever repair it.
-            self.stale.forget(&mut self.stream.progress, table);
+            self.stale.forget(self.stream.offset_mut(), table);
             self.report_missing(version, until)?;
             self.skip_missing_table(table);
             return Ok(true);
         };
 
         if rule!("snapshot.layout", layout.columns != version.columns => false) {
-            return match self.snapshots.awaits_ddl(table, until, self.stream.miner.cursor().scn) {
+            return match self.snapshots.awaits_ddl(table, until, self.stream.mined_to()) {
                 true => Ok(false),
-                false if self.migrations.rereads => {
-                    let position = self.stream.safe_position();
-                    self.load_layout(table, &position).map(|()| false)
-                }
+                false if self.migrations.rereads => self.load_layout_now(table).map(|()| false),
                 false => Err(schema_mismatch(table).into()),
             };
         }
@@ -93,7 +90,7 @@ impl<O: RecordOutput> Engine<O> {
         }
 
         match self.snapshots.fetch(
-            &mut *self.stream.session,
+            self.stream.session(),
             &self.schema,
             version,
             (&layout, columns),
@@ -161,7 +158,7 @@ impl<O: RecordOutput> Engine<O> {
                 Ok(())
             }
             (Retry::Exhausted(rows), _) => Err(retries_exhausted(table, rows, error).into()),
-            (_, TableChanged) => Ok(self.stream.outbox.outlet.wait(DELAY_AFTER_DDL)?),
+            (_, TableChanged) => Ok(self.stream.wait(DELAY_AFTER_DDL)?),
             (_, Transient) => self.stream.recover(error),
             _ => Ok(()),
         }

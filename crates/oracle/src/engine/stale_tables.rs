@@ -7,6 +7,7 @@ use highwater_connector::StaleTable;
 
 use super::output::RecordOutput;
 use super::queries::Queries;
+use super::state::OffsetFields;
 use super::{Engine, Stopped};
 use crate::TableName;
 use crate::schema::ddl_class::exchanges_with;
@@ -31,16 +32,16 @@ impl<O: RecordOutput> Engine<O> {
     /// Removes the noted marks once mining has caught up with them. Until then, a RENAME may still
     /// pass one on to a captured table.
     pub(super) fn forget_orphaned_marks(&mut self) {
-        let reached = self.stream.miner.cursor().scn;
+        let reached = self.stream.mined_to();
         let Some(noted) = self.stale.take_due_orphans(reached) else { return };
         let orphaned = &noted & &self.orphaned_names();
-        self.stale.forget_names(&mut self.stream.progress, &orphaned);
+        self.stale.forget_names(self.stream.offset_mut(), &orphaned);
     }
 
     fn orphaned_names(&self) -> BTreeSet<String> {
         let mut names = self.stale.names();
         if !names.is_empty() {
-            let existing = self.stream.miner.objects().tables();
+            let existing = self.stream.objects().tables();
             let known = self.schema.captured().map(|it| &it.table).chain(self.waiting.tables());
             for table in known.chain(existing.iter().map(|table| &**table)) {
                 names.remove(&table.to_string());
@@ -60,10 +61,10 @@ impl<O: RecordOutput> Engine<O> {
         match effect {
             // The changes that follow are not delivered either.
             Effect::Truncated if self.waiting.contains(ddl.table) => {}
-            Effect::Truncated => self.stale.forget(&mut self.stream.progress, ddl.table),
+            Effect::Truncated => self.stale.forget(self.stream.offset_mut(), ddl.table),
             Effect::Forgotten { renamed_to } => {
                 let new = renamed_to.as_ref().filter(|to| self.settings.tables.captures(to));
-                self.stale.follow_rename(&mut self.stream.progress, ddl.table, new);
+                self.stale.follow_rename(self.stream.offset_mut(), ddl.table, new);
             }
             _ => {
                 let versions = before.zip(self.schema.layouts.current(ddl.table));
@@ -97,7 +98,7 @@ impl<O: RecordOutput> Engine<O> {
             return Vec::new();
         }
 
-        let waiting = self.stream.progress.pending_snapshots().0;
+        let waiting = self.stream.progress().pending_snapshots().0;
         let snapshot = self.snapshots.progress();
         let stale = self.schema.captured().filter_map(|version| {
             let table = version.table.to_string();

@@ -102,8 +102,8 @@ impl<O: RecordOutput> Engine<O> {
         let described = stored.iter().filter(|version| !version.identity.is_sighting);
         let described = described.map(|version| version.table.clone()).collect();
         layouts.skipped = skipped;
-        layouts.restore(stored, stream.miner.cursor());
-        layouts.restore_renames(stream.stored.base.renamed_columns.as_deref());
+        layouts.restore(stored, stream.miner().cursor());
+        layouts.restore_renames(stream.stored().base.renamed_columns.as_deref());
 
         let migrations = Migrations::new(mode, &start);
         let mut engine = Self {
@@ -113,7 +113,7 @@ impl<O: RecordOutput> Engine<O> {
             snapshots: SnapshotSchedule::new(Arc::clone(&settings), snapshot.0),
             cleanup: SnapshotCleanup::new(Arc::clone(&settings)),
             scans: TableScans::new(Arc::clone(&settings)),
-            stale: StaleMarks::read(&stream.progress),
+            stale: StaleMarks::read(stream.progress()),
             outdated: OutdatedCopies::default(),
             joins: Joins::default(),
             waiting: WaitingTables::default(),
@@ -133,7 +133,7 @@ impl<O: RecordOutput> Engine<O> {
         engine.note_joined(&described)?;
         // The tombstones precede all records of this generation, and carry the position as it was
         // loaded.
-        let loaded: RecordPosition = Arc::new(engine.stream.stored.clone());
+        let loaded: RecordPosition = Arc::new(engine.stream.stored().clone());
         engine.stream.emit_journal_records(tombstones, &loaded);
         engine.load_captured_layouts(&loaded)?;
         engine.check_tables(&described)?;
@@ -141,7 +141,7 @@ impl<O: RecordOutput> Engine<O> {
         if engine.migrations.rereads {
             engine.departures.find(&mut engine.stream, &engine.schema)?;
         }
-        engine.snapshots.restart_replayed(&mut engine.stream.progress);
+        engine.snapshots.restart_replayed(engine.stream.offset_mut());
 
         engine.migrations.is_running = true;
         engine.stream.emit_heartbeat(HeartbeatReason::Start);
@@ -154,7 +154,7 @@ impl<O: RecordOutput> Engine<O> {
 
     fn report_first_start(&mut self) -> Result<(), Stopped> {
         self.stream.notify_progress(self.snapshots.progress(), "STARTED", Vec::new());
-        if self.stream.miner.topology().is_standby() {
+        if self.stream.miner().topology().is_standby() {
             self.warnings.ask_for_review("standby", "start", STANDBY_WARNING.to_owned());
         }
         if let Some(scn) = self.settings.mining.start_scn {
@@ -164,7 +164,7 @@ impl<O: RecordOutput> Engine<O> {
                      arrives without its earlier changes"
             );
             let current = self.stream.query(|session| session.current_scn())?;
-            self.stream.transactions.set_first_backlog(scn..=current);
+            self.stream.transactions_mut().set_first_backlog(scn..=current);
         }
         Ok(())
     }
@@ -178,7 +178,7 @@ impl<O: RecordOutput> Engine<O> {
     /// position therefore does not validate unacknowledged records that remain in the journal
     /// topic.
     pub fn position(&self) -> SourceOffset {
-        self.stream.stored.write()
+        self.stream.stored().write()
     }
 
     /// Gives the engine what only a task has: access to the tables' topics, and the knowledge
@@ -201,17 +201,17 @@ impl<O: RecordOutput> Engine<O> {
         if self.schema.layouts.skipped == Skipped::Unknown
             && self.settings.mining.start_scn.is_none()
         {
-            for version in self.schema.layouts.start_over(self.stream.miner.cursor().scn) {
+            for version in self.schema.layouts.start_over(self.stream.mined_to()) {
                 if self.settings.tables.captures(&version.table) {
                     self.describe(&version, position);
                 }
             }
         }
-        self.stream.miner.take_table_changes();
+        self.stream.miner_mut().take_table_changes();
         self.follow_objects();
         self.note_successors();
-        self.following.note_objects(&self.settings.tables, self.stream.miner.objects());
-        for table in self.stream.miner.objects().tables() {
+        self.following.note_objects(&self.settings.tables, self.stream.objects());
+        for table in self.stream.objects().tables() {
             self.load_layout(&table, position)?;
         }
         Ok(())

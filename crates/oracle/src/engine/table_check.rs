@@ -62,11 +62,7 @@ impl<O: RecordOutput> Engine<O> {
             self.check_national_text(&version)?;
         }
 
-        self.rename_warnings.check_tables(
-            &mut self.warnings,
-            self.stream.miner.objects(),
-            described,
-        );
+        self.rename_warnings.check_tables(&mut self.warnings, self.stream.objects(), described);
         self.schema.warn_of_unmatched_settings(&mut self.warnings);
         Ok(())
     }
@@ -140,7 +136,7 @@ impl<O: RecordOutput> Engine<O> {
         let as_of = self.stream.query(|session| session.current_scn())?;
         let rows = TableRows::Meeting("1 = 0");
         let read = TableRead { table, as_of, columns: &columns, large_max_bytes: 0, rows };
-        match self.stream.session.table_rows(&read, &mut |_| ControlFlow::Break(())) {
+        match self.stream.session().table_rows(&read, &mut |_| ControlFlow::Break(())) {
             Err(error) if error.class == ErrorClass::Unfit => Err(ora::stop(&error).into()),
             _ => Ok(()),
         }

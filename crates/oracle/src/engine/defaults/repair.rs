@@ -47,7 +47,7 @@ impl<O: RecordOutput> Engine<O> {
         if !self.stale.contains(table) {
             self.warnings.note(format!("{table} is stale: {cause}"));
         }
-        self.stale.mark(&mut self.stream.progress, table);
+        self.stale.mark(self.stream.offset_mut(), table);
         if may_read {
             self.defaults.repairs.postponed.insert(table.clone());
         }

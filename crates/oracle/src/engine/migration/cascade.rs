@@ -25,14 +25,12 @@ impl<O: RecordOutput> Engine<O> {
         let sql = row.sql_redo.as_deref().unwrap_or_default();
         let cascades = words(sql).any(|word| word.is("CASCADE"));
         let mut candidates = match class {
-            DdlClass::Truncate if cascades => self.stream.miner.objects().tables(),
-            DdlClass::Partition if removes_partition(sql) => {
-                self.stream.miner.objects().partitioned()
-            }
+            DdlClass::Truncate if cascades => self.stream.objects().tables(),
+            DdlClass::Partition if removes_partition(sql) => self.stream.objects().partitioned(),
             _ => return Ok(()),
         };
         candidates.remove(parent);
-        if candidates.is_empty() || self.stream.progress.was_acknowledged(row)? {
+        if candidates.is_empty() || self.stream.progress().was_acknowledged(row)? {
             return Ok(());
         }
 
@@ -40,7 +38,7 @@ impl<O: RecordOutput> Engine<O> {
             // Only a child that is partitioned by reference loses a partition. The miner then has
             // an object that the dictionary lacks, unless it was dropped before the task started.
             let listed = self.stream.query(|session| session.table_objects())?;
-            let shrunk = self.stream.miner.objects().with_lost_objects(&listed);
+            let shrunk = self.stream.objects().with_lost_objects(&listed);
             candidates.retain(|table| shrunk.contains(table));
             if candidates.is_empty() {
                 return Ok(());

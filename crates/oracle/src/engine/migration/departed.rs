@@ -21,7 +21,7 @@ impl Departures {
         stream: &mut ChangeStream<impl RecordOutput>,
         schema: &Schema,
     ) -> Result<(), Stopped> {
-        let numbers = stream.miner.objects().table_numbers();
+        let numbers = stream.objects().table_numbers();
         // The captured tables whose name no longer has the stored object number.
         let gone = schema.captured().filter_map(|it| Some((it.table.clone(), it.identity.object?)));
         let gone: Vec<_> =
@@ -31,7 +31,7 @@ impl Departures {
         }
 
         let mut objects = stream.query(|session| session.table_objects())?;
-        objects.retain(|object| !stream.miner.objects().holds(object.id));
+        objects.retain(|object| !stream.objects().holds(object.id));
         for (table, number) in gone {
             // A table whose number no longer exists was dropped.
             let Some(present) = name_of(&objects, &table, number) else { continue };
@@ -39,11 +39,11 @@ impl Departures {
             // A DDL that is too old to have an SCN is taken to be mined.
             let LastDdl::At(last_ddl) = stream.last_ddl(&layout)? else { continue };
             // The rename is no later than the last DDL, so mining has already passed it.
-            if last_ddl <= stream.miner.cursor().scn {
+            if last_ddl <= stream.mined_to() {
                 continue;
             }
             for object in objects.iter().filter(|it| it.table == *present) {
-                stream.miner.objects_mut().keep(object.id, table.clone());
+                stream.miner_mut().objects_mut().keep(object.id, table.clone());
                 self.add(object.id, table.clone(), last_ddl);
             }
         }
@@ -63,14 +63,14 @@ impl Departures {
         &mut self,
         stream: &mut ChangeStream<impl RecordOutput>,
     ) -> Result<(), Stopped> {
-        if !self.are_over(stream.miner.cursor().scn) {
+        if !self.are_over(stream.mined_to()) {
             return Ok(());
         }
         let objects = stream.query(|session| session.table_objects())?;
         for (object, table) in self.take_all() {
             // An object that has its former name again is captured as usual.
             if !objects.iter().any(|it| it.id == object && it.table == table) {
-                stream.miner.objects_mut().release(object, &table);
+                stream.miner_mut().objects_mut().release(object, &table);
             }
         }
         Ok(())

@@ -6,7 +6,7 @@
 use crate::engine::output::RecordOutput;
 use crate::engine::queries::Queries;
 use crate::engine::{Engine, RecordPosition, Stopped};
-use crate::schema::{DdlClass, LastDdl, LayoutVersion, Layouts, Skipped};
+use crate::schema::{DdlClass, LastDdl, Layouts, Skipped};
 use crate::{Cursor, Marks, RedoRow, TableLayout, TableName};
 
 impl<O: RecordOutput> Engine<O> {
@@ -33,7 +33,7 @@ impl<O: RecordOutput> Engine<O> {
         {
             self.schema.layouts.note_object(&to.beside(table), row.object.number);
         }
-        self.schema.store_renames(&mut self.stream.progress);
+        self.schema.store_renames(self.stream.offset_mut());
         Ok(())
     }
 
@@ -62,15 +62,9 @@ impl<O: RecordOutput> Engine<O> {
         layout: &TableLayout,
         position: &RecordPosition,
     ) {
-        if let Some(sighting) = self.schema.layouts.sight(layout, self.stream.miner.cursor().scn) {
-            self.store_sighting(&sighting, position);
+        if let Some(sighting) = self.schema.layouts.sight(layout, self.stream.mined_to()) {
+            self.stream.store_sighting(&sighting, &self.schema.layouts, position);
         }
-    }
-
-    fn store_sighting(&mut self, sighting: &LayoutVersion, position: &RecordPosition) {
-        let record =
-            self.stream.delivery.unused_version_record(sighting, &self.schema.layouts, position);
-        self.stream.outbox.records.push(record);
     }
 
     /// Stores, at a start, that skipped redo may have renamed a table's hidden columns. The table
@@ -92,12 +86,12 @@ impl<O: RecordOutput> Engine<O> {
         let last_ddl = self.stream.last_ddl(layout)?;
         self.schema.warn_of_unseen_columns(
             &mut self.warnings,
-            &self.stream.progress,
+            self.stream.progress(),
             layout,
             last_ddl,
         );
         for sighting in self.schema.layouts.doubt_sightings(layout, skipped, last_ddl) {
-            self.store_sighting(&sighting, position);
+            self.stream.store_sighting(&sighting, &self.schema.layouts, position);
         }
 
         let is_waiting = self.waiting.contains(table);
@@ -105,7 +99,7 @@ impl<O: RecordOutput> Engine<O> {
             let differs = current.columns != layout.columns;
             let is_missed = skipped.may_hide(last_ddl, current.from);
             (is_waiting && (differs || is_missed))
-                || (differs && last_ddl.is_after(self.stream.miner.cursor().scn))
+                || (differs && last_ddl.is_after(self.stream.mined_to()))
         });
         if is_doubtful && let Some(version) = self.schema.layouts.doubt_current(table) {
             self.describe(&version, position);
@@ -119,7 +113,7 @@ impl<O: RecordOutput> Engine<O> {
         let table = &layout.name;
         let is_due = self.waiting.contains(table)
             || self.schema.layouts.current(table).is_none_or(|it| it.columns == layout.columns);
-        let now = Cursor { scn: self.stream.miner.cursor().scn, marks: Marks::None };
+        let now = Cursor { scn: self.stream.mined_to(), marks: Marks::None };
         is_due
             && self
                 .waits_for_key(table, |it| drop(it.begin(layout.clone(), LastDdl::LongAgo, &now)))

@@ -1,11 +1,11 @@
 //! Reads the existing rows of a table that became captured without a DDL statement that says so.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use crate::engine::output::RecordOutput;
 use crate::engine::queries::Queries;
-use crate::engine::state::{Join, JoinsByTable};
+use crate::engine::state::{Join, JoinsByTable, OffsetFields};
+use crate::engine::stream::ChangeStream;
 use crate::engine::{Engine, Stopped};
 use crate::snapshot::SnapshotMode;
 use crate::{Scn, TableName};
@@ -24,14 +24,14 @@ impl<O: RecordOutput> Engine<O> {
             return Ok(());
         }
 
-        let stored = self.stream.stored.base.joined_tables.as_deref();
+        let stored = self.stream.stored().base.joined_tables.as_deref();
         let before: JoinsByTable =
             stored.and_then(|it| serde_json::from_str(it).ok()).unwrap_or_default();
         let left = described.iter().filter(|table| !self.settings.tables.captures(table));
         let mut joins: JoinsByTable = left.map(|table| (table.to_string(), Join::Left)).collect();
         // All tables that join now share one state, so the database's SCN is queried at most once.
         let mut new_join = None;
-        for table in self.stream.miner.objects().tables() {
+        for table in self.stream.objects().tables() {
             let name = table.to_string();
             let join = match before.get(&name) {
                 None if described.contains(&*table) || self.snapshots.is_reading_whole(&name) => {
@@ -39,18 +39,15 @@ impl<O: RecordOutput> Engine<O> {
                 }
                 None | Some(Join::Left) => match new_join {
                     Some(join) => join,
-                    None => *new_join.insert(self.joined_now()?),
+                    None => *new_join.insert(joined_now(&mut self.stream)?),
                 },
                 Some(join) => *join,
             };
             joins.insert(name, join);
         }
 
-        self.joins.change(&mut self.stream.progress, &mut self.warnings, |all| *all = joins);
-        // The task stores this position before the first description, after which the table no
-        // longer looks new.
-        let written = self.stream.progress.position().base.joined_tables.clone();
-        Arc::make_mut(&mut self.stream.stored.base).joined_tables = written;
+        self.joins.change(self.stream.offset_mut(), &mut self.warnings, |all| *all = joins);
+        self.stream.add_joins_to_start();
         Ok(())
     }
 
@@ -59,24 +56,19 @@ impl<O: RecordOutput> Engine<O> {
         let name = table.to_string();
         if self.migrations.rereads
             && self.settings.snapshot.mode == SnapshotMode::Initial
-            && !self.stream.progress.pending_snapshots().0.contains(&name)
+            && !self.stream.progress().pending_snapshots().0.contains(&name)
         {
-            let join = self.joined_now()?;
-            self.joins.change(&mut self.stream.progress, &mut self.warnings, |joins| {
+            let join = joined_now(&mut self.stream)?;
+            self.joins.change(self.stream.offset_mut(), &mut self.warnings, |joins| {
                 joins.entry(name).or_insert(join);
             });
         }
         Ok(())
     }
 
-    fn joined_now(&mut self) -> Result<Join, Stopped> {
-        let due = self.stream.query(|session| session.current_scn())?.0;
-        Ok(Join::Joined { since: self.stream.miner.cursor().scn.0, due })
-    }
-
     /// Queues the snapshot of each joined table that the redo has not shown to be new.
     pub(super) fn read_joined(&mut self) -> Result<(), Stopped> {
-        let reached = self.stream.miner.cursor().scn.0;
+        let reached = self.stream.mined_to().0;
         let due = self.joins.due_at(reached);
         if due.is_empty() {
             return Ok(());
@@ -104,7 +96,7 @@ impl<O: RecordOutput> Engine<O> {
 
     /// Queues the snapshot of a joined table, and replaces its state with `next`.
     fn read_join(&mut self, name: &str, next: Option<Join>) {
-        self.joins.change(&mut self.stream.progress, &mut self.warnings, |joins| {
+        self.joins.change(self.stream.offset_mut(), &mut self.warnings, |joins| {
             joins.remove(name);
             joins.extend(next.map(|next| (name.to_owned(), next)));
         });
@@ -115,4 +107,10 @@ impl<O: RecordOutput> Engine<O> {
             self.reread(&table);
         }
     }
+}
+
+/// Returns the state of a table that joins at the present SCN.
+fn joined_now(stream: &mut ChangeStream<impl RecordOutput>) -> Result<Join, Stopped> {
+    let due = stream.query(|session| session.current_scn())?.0;
+    Ok(Join::Joined { since: stream.mined_to().0, due })
 }

@@ -46,7 +46,7 @@ impl<O: RecordOutput> Engine<O> {
         }
         // The row of a statement on an index does not name the table's object.
         let object = (!matches!(class, DdlClass::Index { .. })).then_some(row.object);
-        let proven = self.stream.miner.layout_after(table, row.at.scn, object);
+        let proven = self.stream.miner().layout_after(table, row.at.scn, object);
         // A result that lacks an expected column contradicts the statement, and is discarded.
         Ok(proven.filter(|layout| keeps_all(layout, &expected)).or(present))
     }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use super::unmined_names::{ListedObjects, UnminedNames, name_of};
 use crate::engine::output::RecordOutput;
 use crate::engine::queries::Queries;
+use crate::engine::state::OffsetFields;
 use crate::engine::{Engine, Stopped};
 use crate::mining::followed_names::FollowedNames;
 use crate::mining::objects::CapturedObjects;
@@ -176,7 +177,7 @@ impl<O: RecordOutput> Engine<O> {
         }
 
         self.migrations.has_new_names = true;
-        self.stream.progress.base().renamed_tables = names.write();
+        self.stream.offset_mut().base().renamed_tables = names.write();
         self.settings.tables.follow_from(table, names);
 
         // A start finds the table by the number in this statement's version.
@@ -184,29 +185,25 @@ impl<O: RecordOutput> Engine<O> {
             self.schema.layouts.note_object(&new_name, row.object.number);
         }
         if self.settings.tables.captures(&new_name) {
-            self.departures.end(self.stream.miner.objects_mut(), row);
+            self.departures.end(self.stream.miner_mut().objects_mut(), row);
         }
         Ok(())
     }
 
     /// Gives up the tables whose rename the redo has not shown. They had left before the start.
     pub(super) fn end_awaited_renames(&mut self) {
-        let overdue = self.following.take_overdue(self.stream.miner.cursor().scn);
+        let overdue = self.following.take_overdue(self.stream.mined_to());
         if overdue.is_empty() {
             return;
         }
 
         overdue.iter().for_each(|table| self.leave(table));
-        self.rename_warnings.check_tables(
-            &mut self.warnings,
-            self.stream.miner.objects(),
-            &overdue,
-        );
+        self.rename_warnings.check_tables(&mut self.warnings, self.stream.objects(), &overdue);
     }
 
     fn leave(&mut self, table: &TableName) {
         self.following.objects.lock().remove(table);
-        self.stream.miner.objects_mut().release_table(table);
-        self.joins.note_left(&mut self.stream.progress, &mut self.warnings, table);
+        self.stream.miner_mut().objects_mut().release_table(table);
+        self.joins.note_left(self.stream.offset_mut(), &mut self.warnings, table);
     }
 }

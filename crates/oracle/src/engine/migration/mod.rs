@@ -109,7 +109,7 @@ impl Migrations {
 impl<O: RecordOutput> Engine<O> {
     /// Queues the snapshots of joined and fixed tables that have become due.
     pub(super) fn check_migrations(&mut self, timing: CheckTiming) -> Result<(), Stopped> {
-        if self.stream.reachability.is_lost() {
+        if self.stream.is_lost() {
             return Ok(());
         }
         self.end_awaited_renames();

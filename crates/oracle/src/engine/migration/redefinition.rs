@@ -18,16 +18,16 @@ impl<O: RecordOutput> Engine<O> {
     /// object causes at most one.
     pub(in crate::engine) fn check_object(&mut self, row: &RedoRow, table: &TableName) {
         let has_other_name = row.table.as_ref().is_some_and(|name| *name != table.table);
-        if (has_other_name || !self.stream.miner.objects().holds(row.object))
+        if (has_other_name || !self.stream.objects().holds(row.object))
             && self.redefinitions.note_lookup(row.object)
         {
-            self.stream.miner.request_lookup();
+            self.stream.miner_mut().request_lookup();
         }
     }
 
     /// Returns true while a table that may have been redefined awaits the decision.
     pub(in crate::engine) fn may_have_redefinition(&self) -> bool {
-        self.stream.miner.is_lookup_requested() || self.redefinitions.has_suspects()
+        self.stream.miner().is_lookup_requested() || self.redefinitions.has_suspects()
     }
 
     /// Compares the last lookup with the versions, and handles the tables that were redefined.
@@ -38,17 +38,17 @@ impl<O: RecordOutput> Engine<O> {
 
         // A table whose name the lookup shows on another object becomes a suspect. A CREATE, DROP
         // or RENAME that is mined before the lookup's SCN clears it again.
-        let suspects = self.schema.tables_with_other_objects(self.stream.miner.objects());
+        let suspects = self.schema.tables_with_other_objects(self.stream.objects());
         self.redefinitions.compare(
-            self.stream.miner.last_lookup(),
+            self.stream.miner().last_lookup(),
             self.schema.layouts.skipped,
             suspects,
         );
 
-        let mined_to = self.stream.miner.cursor().scn;
+        let mined_to = self.stream.mined_to();
         for (table, suspect) in self.redefinitions.take_due(mined_to) {
             // Stop mining the old object, whose rows now belong to another name.
-            self.stream.miner.objects_mut().release_unlisted(&table);
+            self.stream.miner_mut().objects_mut().release_unlisted(&table);
             // Give the layouts the remaining object's number, and keep hidden columns hidden.
             self.follow_objects();
             // Begin a new version of the layout. This needs the number from the step above.
@@ -61,8 +61,7 @@ impl<O: RecordOutput> Engine<O> {
 
             // The new version still has the old columns, so read the present ones from the
             // dictionary.
-            let position = self.stream.safe_position();
-            self.load_layout(&table, &position)?;
+            self.load_layout_now(&table)?;
         }
         Ok(())
     }

@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use super::starting_over::TableEnd;
 use crate::engine::output::RecordOutput;
+use crate::engine::stream::TableEnd;
 use crate::engine::{Engine, Stopped};
 use crate::schema::{Ddl, LayoutVersion, classify};
 use crate::{OracleError, RedoRow, TableLayout, TableName};
@@ -21,7 +21,7 @@ impl<O: RecordOutput> Engine<O> {
     ) -> Result<bool, OracleError> {
         Ok(self.migrations.rereads
             && !self.waiting.contains(table)
-            && !self.stream.progress.was_acknowledged(ddl)?)
+            && !self.stream.progress().was_acknowledged(ddl)?)
     }
 
     /// Applies a rename to the table's new name, and returns the version that it has there.
@@ -74,12 +74,13 @@ impl<O: RecordOutput> Engine<O> {
             && provisional.identity.table != after.identity.table
             && self.outdated.has_gap(&provisional.table)
             && self.schema.layouts.has_own_id(provisional)
-            && !self.stream.progress.was_acknowledged(rename)?;
+            && !self.stream.progress().was_acknowledged(rename)?;
         if is_due {
             // Once the id has ended, a restart must not continue with it.
             let position = self.stream.safe_position();
             self.describe(after, &position);
-            self.report_dropped(provisional, rename.at.scn, TableEnd::Displaced)?;
+            let layouts = &self.schema.layouts;
+            self.stream.report_dropped(provisional, rename.at.scn, TableEnd::Displaced, layouts)?;
         }
         Ok(())
     }

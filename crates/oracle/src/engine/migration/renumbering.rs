@@ -12,9 +12,9 @@ use highwater_connector::{Generation, Hw};
 use super::undecodable::PLACEHOLDER;
 use crate::delivery::place;
 use crate::engine::output::RecordOutput;
-use crate::engine::state::OpenTransactions;
+use crate::engine::stream::ChangeStream;
 use crate::engine::{Engine, Stopped};
-use crate::position::{CommitPoint, Progress, Skip};
+use crate::position::{CommitPoint, Skip};
 use crate::{TableName, Verb};
 
 /// A transaction of which an earlier run delivered a part.
@@ -50,19 +50,21 @@ impl TrailEnd {
     /// Describes a buffered transaction, if a restart interrupted its delivery.
     pub(in crate::engine) fn interrupted(
         &mut self,
-        offset: &Progress,
-        transactions: &mut OpenTransactions,
+        stream: &mut ChangeStream<impl RecordOutput>,
         commit: &CommitPoint,
     ) -> Result<Option<Interrupted>, Stopped> {
         let last =
             self.last_written.take_if(|last| last.position == place(&commit.at, &commit.key).1);
         let written = last.and_then(|last| last.count);
+        let offset = stream.progress();
         let sizes = Vec::from_iter(offset.interrupted_size(commit).into_iter().chain(written));
         if sizes.is_empty() || offset.skip(commit, u64::MAX)? == Skip::Whole {
             return Ok(None);
         }
 
-        let Some(entry) = transactions.buffer.settled(commit.key)? else { return Ok(None) };
+        let Some(entry) = stream.transactions_mut().buffer.settled(commit.key)? else {
+            return Ok(None);
+        };
         let mut found = Interrupted { sizes, ..Interrupted::default() };
         for change in entry.surviving()? {
             let change = change?;

@@ -2,13 +2,10 @@
 
 use std::sync::Arc;
 
-use highwater_cdc::schema::CHANGES_REPLACED;
-
 use super::rename_warnings::UNFOLLOWED;
-use crate::delivery::{SnapshotEdge, SnapshotTable};
-
+use crate::delivery::SnapshotTable;
 use crate::engine::output::RecordOutput;
-use crate::engine::state::HIDDEN_COLUMNS;
+use crate::engine::state::{HIDDEN_COLUMNS, OffsetFields};
 use crate::engine::{Engine, Stopped};
 use crate::schema::ddl_words::words;
 use crate::schema::{Ddl, DdlClass, Effect, LayoutVersion};
@@ -17,17 +14,17 @@ use crate::{RedoRow, TableName};
 impl<O: RecordOutput> Engine<O> {
     /// Marks a table as stale, and ensures that a snapshot of all its rows begins after this point.
     pub(in crate::engine) fn reread(&mut self, table: &TableName) {
-        self.stale.mark(&mut self.stream.progress, table);
+        self.stale.mark(self.stream.offset_mut(), table);
         let name = table.to_string();
         if self.waiting.contains(table) {
             return;
         }
         if !self.snapshots.is_reading_whole(&name) {
-            self.stream.progress.add_pending_snapshots([name]);
+            self.stream.offset_mut().add_pending_snapshots([name]);
         } else if self.snapshots.progress().named_tables().get(name.as_str()) == Some(&true) {
             // The table's read has begun. The rows that it delivered are outdated, so it starts over.
             self.snapshots
-                .change(&mut self.stream.progress, |snapshots| snapshots.rename(&name, &name));
+                .change(self.stream.offset_mut(), |snapshots| snapshots.rename(&name, &name));
         }
     }
 
@@ -38,14 +35,14 @@ impl<O: RecordOutput> Engine<O> {
             self.reread(table);
         } else {
             tracing::warn!("{table} is stale: {cause}");
-            self.stale.mark(&mut self.stream.progress, table);
+            self.stale.mark(self.stream.offset_mut(), table);
         }
     }
 
     /// Queues the stale tables at a start. They include those that were fixed while no task ran,
     /// and those from before the mode was turned on.
     pub(in crate::engine) fn reread_stale(&mut self, is_new: impl Fn(&TableName) -> bool) {
-        for table in self.stream.miner.objects().tables() {
+        for table in self.stream.objects().tables() {
             // A snapshot with a condition repairs nothing, so each start would repeat it.
             let is_wanted = (self.migrations.rereads || is_new(&table))
                 && self.stale.contains(&table)
@@ -62,11 +59,10 @@ impl<O: RecordOutput> Engine<O> {
         if !self.migrations.rereads {
             return Ok(());
         }
-        for table in self.schema.layouts.renew_replaced(self.stream.miner.cursor().scn) {
+        for table in self.schema.layouts.renew_replaced(self.stream.mined_to()) {
             self.redefinitions.explain(&table);
             self.outdate(&table, "its name now belongs to another object");
-            let position = self.stream.safe_position();
-            self.load_layout(&table, &position)?;
+            self.load_layout_now(&table)?;
         }
         Ok(())
     }
@@ -85,7 +81,7 @@ impl<O: RecordOutput> Engine<O> {
         }
         match class {
             DdlClass::Create if is_captured => {
-                self.joins.forget(&mut self.stream.progress, &mut self.warnings, table);
+                self.joins.forget(self.stream.offset_mut(), &mut self.warnings, table);
                 // Sinks give the emptied copy to a table that is new to them.
                 self.warnings.clear(UNFOLLOWED, table);
                 if self.migrations.rereads
@@ -100,7 +96,7 @@ impl<O: RecordOutput> Engine<O> {
                 if !is_captured
                     || self.schema.layouts.current(table).is_some() && !self.joins.is_joining(table)
                 {
-                    self.joins.forget(&mut self.stream.progress, &mut self.warnings, &to);
+                    self.joins.forget(self.stream.offset_mut(), &mut self.warnings, &to);
                 }
                 if !is_captured || self.schema.layouts.current(table).is_none() {
                     self.warnings.clear(UNFOLLOWED, &to);
@@ -124,7 +120,7 @@ impl<O: RecordOutput> Engine<O> {
         let tables = &self.settings.tables;
 
         (tables.follows(to) || tables.loses_listed(table, to))
-            && self.stream.miner.objects().holds(rename.object)
+            && self.stream.objects().holds(rename.object)
             && !self.stale.contains(table)
             && !self.snapshots.progress().wants(&table.to_string())
     }
@@ -146,27 +142,11 @@ impl<O: RecordOutput> Engine<O> {
 
         let version = version.number;
         let name = Arc::new(table.clone());
-        let position = self.stream.safe_position();
         let marked =
             SnapshotTable { table: &name, version, point: row.at.scn, time_us: row.time_us };
-        let layouts = &self.schema.layouts;
-        let out = &mut self.stream.outbox.records;
         // Objects are looked up by their present names, so the query may have lacked this one.
-        if !self.stream.miner.objects().holds(row.object) {
-            let what = format!("the last changes of {table} before its name ended were not read");
-            self.stream.delivery.gap(
-                (&marked, CHANGES_REPLACED, &what),
-                0,
-                layouts,
-                &position,
-                out,
-            )?;
-        }
-
-        for (index, edge) in (0..).zip([SnapshotEdge::Begin, SnapshotEdge::End]) {
-            self.stream.delivery.snapshot_edge((&marked, edge), index, layouts, &position, out)?;
-        }
-
+        let was_mined = self.stream.objects().holds(row.object);
+        self.stream.emit_empty_snapshot(&marked, was_mined, &self.schema.layouts)?;
         self.outdated.close_gap(&mut self.warnings, table);
         Ok(())
     }

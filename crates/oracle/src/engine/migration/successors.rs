@@ -17,9 +17,9 @@ impl<O: RecordOutput> Engine<O> {
     /// Notes the successors that the last lookup shows. Call it before any version of the new
     /// objects is stored, because the difference is then gone.
     pub(in crate::engine) fn note_successors(&mut self) {
-        self.successors.forget_before(self.stream.miner.cursor().scn);
-        let tables = self.schema.tables_with_other_objects(self.stream.miner.objects());
-        self.successors.compare(self.stream.miner.last_lookup(), tables);
+        self.successors.forget_before(self.stream.mined_to());
+        let tables = self.schema.tables_with_other_objects(self.stream.objects());
+        self.successors.compare(self.stream.miner().last_lookup(), tables);
     }
 
     /// Returns true if a row's object takes the name `table` from another table only after the row.
@@ -34,13 +34,13 @@ impl<O: RecordOutput> Engine<O> {
         };
         // Only a snapshot can replace such rows. An object that the lookup does not list is the old
         // table's, whose rows are real changes.
-        if !self.migrations.rereads || !self.stream.miner.objects().lists(row.object) {
+        if !self.migrations.rereads || !self.stream.objects().lists(row.object) {
             return Ok(false);
         }
 
         if self.successors.begin_search(table) {
             self.stream.search_renames(lookup)?;
         }
-        Ok(self.stream.miner.has_later_rename(table, &(row.at.scn.next()..=lookup)))
+        Ok(self.stream.miner().has_later_rename(table, &(row.at.scn.next()..=lookup)))
     }
 }

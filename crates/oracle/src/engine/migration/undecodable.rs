@@ -42,7 +42,7 @@ impl<O: RecordOutput> Engine<O> {
         let table = match self.migrations.undecodable.get(&row.object) {
             Some(table) => table.clone(),
             None => {
-                let named = self.stream.miner.objects().table_of(row);
+                let named = self.stream.objects().table_of(row);
                 if let Some(table) = &named
                     && self.is_decodable(row, table)
                     && !self.precedes_name(row, table)?
@@ -79,8 +79,8 @@ impl<O: RecordOutput> Engine<O> {
             sql: PLACEHOLDER.into(),
             lobs: Vec::new(),
         };
-        self.stream.transactions.close_large_objects(&self.schema, row.transaction)?;
-        self.stream.transactions.buffer.add(row.transaction, change, Instant::now())?;
+        self.stream.transactions_mut().close_large_objects(&self.schema, row.transaction)?;
+        self.stream.transactions_mut().buffer.add(row.transaction, change, Instant::now())?;
         Ok(true)
     }
 
@@ -95,12 +95,12 @@ impl<O: RecordOutput> Engine<O> {
         !self.migrations.rereads
             || (!is_unsupported
                 && !is_lagging(row)
-                && self.schema.has_layout_for(self.stream.miner.objects(), row, table))
+                && self.schema.has_layout_for(self.stream.objects(), row, table))
     }
 
     /// Queues every table to which a row of a dropped object may belong, and returns one of them.
     fn outdate_suspects(&mut self, row: &RedoRow) -> Option<Arc<TableName>> {
-        let mut suspects = self.stream.miner.objects().suspects(row);
+        let mut suspects = self.stream.objects().suspects(row);
         suspects.retain(|table| self.schema.layouts.current(table).is_some());
         for table in &suspects {
             self.outdate(table, "rows of a dropped segment may have belonged to it");
@@ -121,12 +121,7 @@ impl<O: RecordOutput> Engine<O> {
         let skipped = &self.settings.output.debezium.skipped;
         let wanted = upcoming.filter(|change| !skipped.contains(&original.unwrap_or(change.verb)));
         let Some(change) = wanted else {
-            return Ok(self.stream.delivery.deliver(
-                emission,
-                &self.schema.layouts,
-                now_ms,
-                &mut self.stream.outbox.records,
-            )?);
+            return Ok(self.stream.emit_change(emission, &self.schema.layouts, now_ms)?);
         };
 
         let attempt = DeliveryAttempt {
@@ -136,12 +131,7 @@ impl<O: RecordOutput> Engine<O> {
         };
         let cause = match known_fault(change, &self.schema.layouts, &self.waiting) {
             Some(cause) => cause.to_owned(),
-            None => match self.stream.delivery.deliver(
-                emission,
-                &self.schema.layouts,
-                now_ms,
-                &mut self.stream.outbox.records,
-            ) {
+            None => match self.stream.emit_change(emission, &self.schema.layouts, now_ms) {
                 Err(error) if matches!(error.code, Code::Decode | Code::DictionaryUnavailable) => {
                     error.what
                 }
@@ -155,8 +145,7 @@ impl<O: RecordOutput> Engine<O> {
             self.warnings.warn(REPLACED, warning_code::COPY_INCOMPLETE, table, what.clone());
             self.reread(table);
             // The position that covers the change must also hold the snapshot that replaces it.
-            let positions = positions.rebased(&self.stream.progress.position().base);
-            emission.reposition(Box::new(move |changes| positions.at(changes)));
+            self.stream.reposition(emission, positions);
         }
 
         let change = ReplacedChange {
@@ -167,12 +156,7 @@ impl<O: RecordOutput> Engine<O> {
             is_reported,
             now_ms,
         };
-        Ok(self.stream.delivery.replace(
-            emission,
-            &change,
-            &self.schema.layouts,
-            &mut self.stream.outbox.records,
-        )?)
+        Ok(self.stream.replace_change(emission, &change, &self.schema.layouts)?)
     }
 }
 

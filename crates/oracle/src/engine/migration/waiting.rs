@@ -21,7 +21,7 @@ impl<O: RecordOutput> Engine<O> {
         }
         self.schema.layouts.note_skipped_ddl(table);
         // The mark outlasts a restart, during which the table may be fixed.
-        self.stale.mark(&mut self.stream.progress, table);
+        self.stale.mark(self.stream.offset_mut(), table);
     }
 
     /// Returns the cause and the remedy if a table with this layout must wait.
@@ -52,16 +52,16 @@ impl<O: RecordOutput> Engine<O> {
     pub(super) fn check_waiting(&mut self) -> Result<(), Stopped> {
         // Unless tables are reread, wait until mining has caught up. Otherwise the older, keyless
         // updates would be delivered.
-        if self.waiting.is_empty() || !(self.migrations.rereads || self.stream.miner.is_caught_up())
+        if self.waiting.is_empty()
+            || !(self.migrations.rereads || self.stream.miner().is_caught_up())
         {
             return Ok(());
         }
 
-        let existing = self.stream.miner.objects().tables();
+        let existing = self.stream.objects().tables();
         for table in Vec::from_iter(self.waiting.tables().cloned()) {
             if existing.contains(&table) {
-                let position = self.stream.safe_position();
-                self.load_layout(&table, &position)?;
+                self.load_layout_now(&table)?;
             } else {
                 self.waiting.end(&mut self.warnings, &table);
             }

@@ -10,7 +10,7 @@ use highwater_cdc::source::internal::warning_code;
 use serde::{Deserialize, Serialize};
 
 use crate::TableName;
-use crate::position::Progress;
+use crate::engine::state::OffsetFields;
 
 const OPEN_TRANSACTION: &str = "open transaction";
 
@@ -70,7 +70,7 @@ impl Joins {
     /// Notes that a table is no longer mined, so that it is read again if it joins later.
     pub(in crate::engine) fn note_left(
         &mut self,
-        offset: &mut Progress,
+        offset: &mut impl OffsetFields,
         warnings: &mut Warnings,
         table: &TableName,
     ) {
@@ -83,7 +83,7 @@ impl Joins {
     /// capture.
     pub(in crate::engine) fn forget(
         &mut self,
-        offset: &mut Progress,
+        offset: &mut impl OffsetFields,
         warnings: &mut Warnings,
         table: &TableName,
     ) {
@@ -97,7 +97,7 @@ impl Joins {
     /// Changes the states, and then rewrites the offset's field and the warnings from them.
     pub(in crate::engine) fn change(
         &mut self,
-        offset: &mut Progress,
+        offset: &mut impl OffsetFields,
         warnings: &mut Warnings,
         change: impl FnOnce(&mut JoinsByTable),
     ) {

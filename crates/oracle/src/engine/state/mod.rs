@@ -1,8 +1,7 @@
 //! The parts that own the engine's state.
 //!
 //! No part calls the engine, and one that queries the database takes it as an argument. A part whose
-//! state must survive a restart takes the task's [`Progress`](crate::position::Progress) as `offset`,
-//! and writes each change to it.
+//! state must survive a restart takes [`OffsetFields`] as `offset`, and writes each change to it.
 
 mod chunk_span;
 mod departures;
@@ -24,6 +23,7 @@ mod waiting_tables;
 pub(super) use chunk_span::ChunkSpan;
 pub(super) use departures::Departures;
 pub(super) use joins::{Join, Joins, JoinsByTable};
+pub(super) use offset_fields::OffsetFields;
 pub(crate) use outbox::BATCH;
 pub(super) use outbox::{Outbox, SentRecord};
 pub(super) use outdated_copies::{OutdatedCopies, REPLACED};

@@ -16,11 +16,10 @@ use highwater_cdc::schema::new_id;
 use highwater_cdc::snapshot::{Pending, Refusal};
 use highwater_connector::name_parts;
 
-use super::Schema;
+use super::{OffsetFields, Schema};
 use crate::engine::EngineSettings;
 use crate::engine::signals::Outcome;
 use crate::engine::snapshot_reader::{Chunk, ChunkLayout, Snapshots};
-use crate::position::Progress;
 use crate::schema::LayoutVersion;
 use crate::snapshot::{SnapshotMode, repair};
 use crate::{
@@ -58,18 +57,18 @@ impl SnapshotSchedule {
     /// Changes the snapshot state and records the result in all later positions.
     pub(in crate::engine) fn change(
         &mut self,
-        offset: &mut Progress,
+        offset: &mut impl OffsetFields,
         change: impl FnOnce(&mut Snapshots),
     ) {
         change(&mut self.reader);
-        offset.set_snapshot(Some(self.reader.progress.write()));
+        offset.base().snapshot = Some(self.reader.progress.write());
     }
 
     /// Begins the next waiting snapshot, unless one is running.
-    pub(in crate::engine) fn begin_pending(&mut self, offset: &mut Progress) {
+    pub(in crate::engine) fn begin_pending(&mut self, offset: &mut impl OffsetFields) {
         let Pending(tables) = offset.pending_snapshots();
         if !tables.is_empty() && !self.reader.progress.is_running() {
-            offset.set_snapshot_pending(None);
+            offset.base().snapshot_pending = None;
             self.change(offset, |it| it.progress.begin(Some(tables.into_iter().collect()), None));
         }
 
@@ -92,7 +91,7 @@ impl SnapshotSchedule {
     /// running or due.
     pub(in crate::engine) fn begin_baseline(
         &mut self,
-        offset: &mut Progress,
+        offset: &mut impl OffsetFields,
         id: &str,
         names: &[String],
     ) -> Outcome {
@@ -120,7 +119,7 @@ impl SnapshotSchedule {
     /// Queues a read of one table for one sink.
     pub(in crate::engine) fn queue_repair(
         &mut self,
-        offset: &mut Progress,
+        offset: &mut impl OffsetFields,
         repair: &Repair,
     ) -> Outcome {
         if self.settings.output.topics.are_per_table() {
@@ -146,7 +145,7 @@ impl SnapshotSchedule {
     /// Each of `keys` is a table's name, or else a `repair_key`.
     pub(in crate::engine) fn note_request(
         &mut self,
-        offset: &mut Progress,
+        offset: &mut impl OffsetFields,
         id: &str,
         keys: &[String],
     ) {
@@ -262,7 +261,7 @@ impl SnapshotSchedule {
     }
 
     /// Describes the snapshots that wait for a signal, if there are any.
-    pub(in crate::engine) fn explain_held(&self, offset: &Progress) -> Option<String> {
+    pub(in crate::engine) fn explain_held(&self, offset: &impl OffsetFields) -> Option<String> {
         let id = offset.position().base.snapshots_held_by.as_ref()?;
         (!self.reader.progress.queued.is_empty()).then(|| {
             format!("Signal {id:?} has paused the requested snapshots; send resume-snapshot.")
@@ -290,7 +289,7 @@ impl SnapshotSchedule {
     /// so snapshot progress that is tracked by ROWID is discarded if `may_move_rows` is true.
     pub(in crate::engine) fn follow_ddl(
         &mut self,
-        offset: &mut Progress,
+        offset: &mut impl OffsetFields,
         table: &TableName,
         may_move_rows: bool,
     ) {
@@ -304,7 +303,7 @@ impl SnapshotSchedule {
     /// tables by name. Queued requests keep the old name.
     pub(in crate::engine) fn follow_rename(
         &mut self,
-        offset: &mut Progress,
+        offset: &mut impl OffsetFields,
         from: &TableName,
         to: &TableName,
     ) {
@@ -326,7 +325,7 @@ impl SnapshotSchedule {
     ///
     /// A snapshot's end removes the keys that have had no record since its beginning. Replayed
     /// changes follow the rows that were already read, so those rows would look deleted.
-    pub(in crate::engine) fn restart_replayed(&mut self, offset: &mut Progress) {
+    pub(in crate::engine) fn restart_replayed(&mut self, offset: &mut impl OffsetFields) {
         let generation = self.settings.output.generation;
         for (name, start) in offset.change_snapshot_starts(|starts| starts.clone()) {
             if start.generation != generation && self.is_reading_whole(&name) {

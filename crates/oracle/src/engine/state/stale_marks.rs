@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::ChunkSpan;
-use crate::position::{Progress, table_flags};
+use super::{ChunkSpan, OffsetFields};
+use crate::position::table_flags;
 use crate::{Scn, TableName};
 
 /// A flag for each table name, which the offset stores as JSON.
@@ -29,7 +29,7 @@ pub(in crate::engine) struct StaleMarks {
 }
 
 impl StaleMarks {
-    pub(in crate::engine) fn read(offset: &Progress) -> Self {
+    pub(in crate::engine) fn read(offset: &impl OffsetFields) -> Self {
         let base = &offset.position().base;
         Self {
             marks: table_flags(base.stale_tables.as_deref()),
@@ -51,7 +51,7 @@ impl StaleMarks {
     }
 
     /// Marks a table as stale. A snapshot or baseline that has already begun no longer counts.
-    pub(in crate::engine) fn mark(&mut self, offset: &mut Progress, table: &TableName) {
+    pub(in crate::engine) fn mark(&mut self, offset: &mut impl OffsetFields, table: &TableName) {
         self.change_marks(offset, |marks| {
             marks.insert(table.to_string(), false);
         });
@@ -60,7 +60,7 @@ impl StaleMarks {
         });
     }
 
-    pub(in crate::engine) fn forget(&mut self, offset: &mut Progress, table: &TableName) {
+    pub(in crate::engine) fn forget(&mut self, offset: &mut impl OffsetFields, table: &TableName) {
         self.change_marks(offset, |marks| {
             marks.remove(&table.to_string());
         });
@@ -68,7 +68,7 @@ impl StaleMarks {
 
     pub(in crate::engine) fn forget_names(
         &mut self,
-        offset: &mut Progress,
+        offset: &mut impl OffsetFields,
         names: &BTreeSet<String>,
     ) {
         self.change_marks(offset, |marks| marks.retain(|name, _| !names.contains(name)));
@@ -78,7 +78,7 @@ impl StaleMarks {
     /// is `None` if the table has left the capture.
     pub(in crate::engine) fn follow_rename(
         &mut self,
-        offset: &mut Progress,
+        offset: &mut impl OffsetFields,
         from: &TableName,
         to: Option<&TableName>,
     ) {
@@ -90,7 +90,11 @@ impl StaleMarks {
 
     /// Notes a chunk of a snapshot for all consumers, and removes the mark if it completes the
     /// table.
-    pub(in crate::engine) fn note_reread(&mut self, offset: &mut Progress, chunk: ChunkSpan<'_>) {
+    pub(in crate::engine) fn note_reread(
+        &mut self,
+        offset: &mut impl OffsetFields,
+        chunk: ChunkSpan<'_>,
+    ) {
         self.change_marks(offset, |marks| {
             let Some(has_begun) = marks.get_mut(chunk.table) else { return };
             *has_begun = chunk.continues_whole_read(*has_begun);
@@ -102,7 +106,11 @@ impl StaleMarks {
 
     /// Notes the progress of a stale table's baseline. New consumers can start from it only if it
     /// began after the table last became stale.
-    pub(in crate::engine) fn note_baseline(&mut self, offset: &mut Progress, chunk: ChunkSpan<'_>) {
+    pub(in crate::engine) fn note_baseline(
+        &mut self,
+        offset: &mut impl OffsetFields,
+        chunk: ChunkSpan<'_>,
+    ) {
         self.change_baselines(offset, |baselines| {
             if chunk.is_first || baselines.contains_key(chunk.table) {
                 baselines.insert(chunk.table.to_owned(), chunk.is_last);
@@ -127,7 +135,11 @@ impl StaleMarks {
         self.orphans.take_if(|orphans| orphans.at <= mined_to).map(|orphans| orphans.names)
     }
 
-    fn change_marks(&mut self, offset: &mut Progress, change: impl FnOnce(&mut TableFlags)) {
+    fn change_marks(
+        &mut self,
+        offset: &mut impl OffsetFields,
+        change: impl FnOnce(&mut TableFlags),
+    ) {
         let before = self.marks.clone();
         change(&mut self.marks);
         if self.marks != before {
@@ -138,7 +150,11 @@ impl StaleMarks {
     }
 
     /// Changes the stale tables' baselines, and forgets those of tables that are not stale.
-    fn change_baselines(&mut self, offset: &mut Progress, change: impl FnOnce(&mut TableFlags)) {
+    fn change_baselines(
+        &mut self,
+        offset: &mut impl OffsetFields,
+        change: impl FnOnce(&mut TableFlags),
+    ) {
         let before = self.baselines.clone();
         change(&mut self.baselines);
         self.baselines.retain(|table, _| self.marks.contains_key(table));

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::{ChangeStream, now_ms};
+use super::ChangeStream;
 use crate::delivery::{DeadLetter, OpsEvent, OpsKind};
 use crate::engine::Stopped;
 use crate::engine::output::RecordOutput;
@@ -30,8 +30,7 @@ impl<O: RecordOutput> ChangeStream<O> {
             let mut details = details(&entry.summary());
             details.push(("age_ms", age_ms.to_string()));
             self.transactions.release(&mut self.progress, key);
-            let position = self.safe_position();
-            self.outbox.records.push(self.delivery.dead_letter(&letter, position, now_ms()));
+            self.emit_dead_letter(&letter);
             self.emit_event(&OpsEvent::new(OpsKind::TransactionDiscarded, details));
         }
         Ok(())

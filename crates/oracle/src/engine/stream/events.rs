@@ -1,4 +1,4 @@
-//! Writes events to the ops topic, and Debezium's notifications.
+//! Writes events to the ops topic, dead letters, and Debezium's notifications.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -7,13 +7,14 @@ use highwater_cdc::debezium::side::Notification;
 use highwater_cdc::snapshot::Progress;
 
 use super::{ChangeStream, now_ms};
-use crate::delivery::{OpsEvent, OpsKind};
+use crate::delivery::{DeadLetter, OpsEvent, OpsKind};
 use crate::engine::notifications::Data;
 use crate::engine::ops_events::listed;
 use crate::engine::output::{Closed, RecordOutput};
 use crate::engine::state::SentRecord;
 use crate::mining::objects::TableChanges;
-use crate::{OracleError, SessionError, TableName};
+use crate::schema::Effect;
+use crate::{OracleError, RedoRow, SessionError, TableName};
 
 impl<O: RecordOutput> ChangeStream<O> {
     /// Reports an event on the ops topic.
@@ -21,6 +22,31 @@ impl<O: RecordOutput> ChangeStream<O> {
         let position = self.safe_position();
         let resume = Some(self.progress.resume_scn());
         self.outbox.push_internal(self.delivery.ops(event, resume, position, now_ms()));
+    }
+
+    /// Emits a dead letter that belongs to no delivered transaction.
+    pub(in crate::engine) fn emit_dead_letter(&mut self, letter: &DeadLetter) {
+        let position = self.safe_position();
+        self.outbox.records.push(self.delivery.dead_letter(letter, position, now_ms()));
+    }
+
+    pub(in crate::engine) fn report_ddl(
+        &mut self,
+        row: &RedoRow,
+        table: &TableName,
+        sql: &str,
+        effect: &Effect,
+    ) {
+        let kind = match effect {
+            Effect::Next { .. } => OpsKind::DdlApplied,
+            _ => OpsKind::DdlSeen,
+        };
+        let details = vec![
+            ("table", table.to_string()),
+            ("scn", row.at.scn.to_string()),
+            ("sql", sql.to_owned()),
+        ];
+        self.emit_event(&OpsEvent::new(kind, details));
     }
 
     pub(in crate::engine) fn report_startup(&mut self) {
@@ -54,7 +80,7 @@ impl<O: RecordOutput> ChangeStream<O> {
         self.emit_event(&OpsEvent::new(OpsKind::Reconnected, details));
     }
 
-    pub(in crate::engine) fn report_replay(&mut self, tables: &BTreeSet<TableName>) {
+    pub(super) fn report_replay(&mut self, tables: &BTreeSet<TableName>) {
         let details =
             vec![("tables", listed(tables)), ("from_scn", self.miner.cursor().scn.to_string())];
         self.emit_event(&OpsEvent::new(OpsKind::DictionaryReplay, details));

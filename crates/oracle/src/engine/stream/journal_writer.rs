@@ -77,7 +77,7 @@ impl<O: RecordOutput> ChangeStream<O> {
     ///
     /// This cannot be checked at startup, because the journal records of a finished transaction are
     /// deleted in normal operation.
-    pub(in crate::engine) fn check_journal(&self, commit: &CommitPoint) -> Result<(), OracleError> {
+    pub(super) fn check_journal(&self, commit: &CommitPoint) -> Result<(), OracleError> {
         let missing = self
             .transactions
             .missing_journal_start(&self.progress, commit.key)

@@ -5,45 +5,52 @@
 //! It also owns the session, because a reconnect flushes the output and writes such a record.
 
 mod abandon;
+mod commit;
 mod events;
 mod heartbeat;
 mod journal_writer;
+mod mining;
 mod search;
+mod tables;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_connector::{SourceRecord, TableDescription};
+use highwater_connector::TableDescription;
 
 use super::journal_restore::{JournalTopic, Restored, restore};
 use super::output::{Closed, RecordOutput};
 use super::queries::Queries;
-use super::state::{OpenTransactions, Outbox, Reachability};
+use super::state::{OffsetFields, OpenTransactions, Outbox, Reachability};
 use super::{EngineSettings, RecordPosition, Stopped};
-use crate::delivery::{Delivery, HeartbeatReason};
+use crate::delivery::Delivery;
 use crate::mining::logs::topology::Topology;
+use crate::mining::objects::CapturedObjects;
 use crate::mining::{Miner, MiningError, MiningFrom};
-use crate::position::{CommitPoint, Position, Progress, Skip, TransactionPositions};
+use crate::position::{Position, Progress};
 use crate::transaction::buffer::Buffer;
 use crate::transaction::journal::record::JournalRecord;
-use crate::{ErrorClass, OracleError, RedoPoint, RedoRow, RedoThread, Session, SessionError};
+use crate::{ErrorClass, OracleError, RedoThread, Scn, Session, SessionError};
 
 pub(super) use heartbeat::now_ms;
+pub(super) use tables::TableEnd;
 
-/// Mines, buffers and writes. It decides nothing about tables or snapshots.
+/// Mines, buffers and writes. Only its operations add records to the output.
 pub(super) struct ChangeStream<O> {
     settings: Arc<EngineSettings>,
-    pub(super) session: Box<dyn Session>,
-    pub(super) reachability: Reachability,
-    pub(super) miner: Miner,
-    pub(super) transactions: OpenTransactions,
+    session: Box<dyn Session>,
+    reachability: Reachability,
+    miner: Miner,
+    transactions: OpenTransactions,
     /// The offset that the next record will carry.
-    pub(super) progress: Progress,
+    progress: Progress,
     /// The most recent source position that the worker has confirmed as stored.
-    pub(super) stored: Position,
-    pub(super) delivery: Delivery,
-    pub(super) outbox: Outbox<O>,
+    stored: Position,
+    delivery: Delivery,
+    outbox: Outbox<O>,
 }
 
 impl<O: RecordOutput> ChangeStream<O> {
@@ -88,64 +95,80 @@ impl<O: RecordOutput> ChangeStream<O> {
         Ok((stream, stale))
     }
 
+    /// Returns the first SCN whose redo has not been mined yet.
+    pub(super) const fn mined_to(&self) -> Scn {
+        self.miner.cursor().scn
+    }
+
+    pub(super) const fn objects(&self) -> &CapturedObjects {
+        self.miner.objects()
+    }
+
+    pub(super) const fn miner(&self) -> &Miner {
+        &self.miner
+    }
+
+    pub(super) const fn miner_mut(&mut self) -> &mut Miner {
+        &mut self.miner
+    }
+
+    pub(super) const fn transactions(&self) -> &OpenTransactions {
+        &self.transactions
+    }
+
+    pub(super) const fn transactions_mut(&mut self) -> &mut OpenTransactions {
+        &mut self.transactions
+    }
+
+    pub(super) const fn progress(&self) -> &Progress {
+        &self.progress
+    }
+
+    /// Returns the offset for a part to store its state in. The restart position cannot be moved
+    /// through it.
+    pub(super) fn offset_mut(&mut self) -> &mut impl OffsetFields {
+        &mut self.progress
+    }
+
+    pub(super) const fn stored(&self) -> &Position {
+        &self.stored
+    }
+
+    /// Copies the joined tables to the starting position. The task stores that position before the
+    /// first description, after which a table no longer looks new.
+    pub(super) fn add_joins_to_start(&mut self) {
+        let joined = self.progress.position().base.joined_tables.clone();
+        Arc::make_mut(&mut self.stored.base).joined_tables = joined;
+    }
+
+    /// Returns the session, for a query that [`Queries::query`] must not retry.
+    pub(super) fn session(&mut self) -> &mut dyn Session {
+        &mut *self.session
+    }
+
+    /// Returns true if the database is currently unreachable.
+    pub(super) const fn is_lost(&self) -> bool {
+        self.reachability.is_lost()
+    }
+
+    pub(super) fn flush(&mut self) -> Result<(), Closed> {
+        self.outbox.flush()
+    }
+
+    pub(super) fn flush_if_full(&mut self) -> Result<(), Closed> {
+        self.outbox.flush_if_full()
+    }
+
+    /// Pauses the engine. Fails if the task is stopped.
+    pub(super) fn wait(&mut self, pause: Duration) -> Result<(), Closed> {
+        self.outbox.outlet.wait(pause)
+    }
+
     /// Returns the source position to attach to a record that is not part of a database
     /// transaction, such as a heartbeat.
     pub(super) fn safe_position(&mut self) -> RecordPosition {
         let open = rule!("heartbeat.open_work", self.transactions.open_bounds() => crate::position::OpenBounds::default());
         self.progress.safe(&open, self.miner.cursor())
-    }
-
-    /// Advances the task's position to a commit that has `size` changes.
-    ///
-    /// `first` is the transaction's first change, or `None` if the transaction was copied to the
-    /// journal topic.
-    ///
-    /// Returns the number of changes that were already acknowledged, and the source positions for
-    /// the other changes. Returns `None` if nothing remains to be delivered.
-    ///
-    /// A transaction in the journal topic advances the position even if it is empty. Its journal
-    /// records are deleted only after a position with its commit has been stored.
-    pub(super) fn advance_to(
-        &mut self,
-        commit: CommitPoint,
-        first: Option<RedoPoint>,
-        size: u64,
-    ) -> Result<Option<(u64, TransactionPositions)>, Stopped> {
-        let skip = match self.progress.skip(&commit, size)? {
-            Skip::Whole => return Ok(None),
-            Skip::First(changes) => changes,
-            Skip::Nothing => 0,
-        };
-        if skip >= size && rule!("journal.empty_commit", first.is_some() => true) {
-            return Ok(None);
-        }
-        let open = self.transactions.open_bounds();
-        let positions = self.progress.emit(commit, first, size, &open, self.miner.cursor())?;
-        Ok(Some((skip, positions)))
-    }
-
-    /// Finishes delivering a source transaction, and emits the internal records that were deferred
-    /// during the delivery.
-    ///
-    /// If the last record does not allow a Kafka transaction to end, adds a heartbeat record.
-    pub(super) fn end_delivery(&mut self) {
-        for record in self.outbox.end_transaction() {
-            let position = self.safe_position();
-            self.outbox.records.push(SourceRecord { position, ..record });
-        }
-        // The last change has no record if its operation is skipped.
-        if self.outbox.ends_inside_transaction() {
-            self.emit_heartbeat(HeartbeatReason::Quiet);
-        }
-    }
-
-    pub(super) fn rollback(&mut self, row: &RedoRow) {
-        if !self.transactions.ends_earlier_transaction(row) {
-            self.remove_rolled_back(row.transaction);
-            self.progress.unlist_journaled(row.transaction, row.at.scn);
-            self.transactions.lobs.forget(row.transaction);
-            self.transactions.buffer.rollback(row.transaction);
-        }
     }
 
     /// Backs off and reconnects after a transient error. Any other error stops the engine.
@@ -157,7 +180,7 @@ impl<O: RecordOutput> ChangeStream<O> {
         let pause = self.reachability.note_failure(error)?;
         tracing::warn!(ora = error.ora, ?pause, "the database is unreachable; reconnecting");
         self.outbox.flush()?;
-        self.outbox.outlet.wait(pause)?;
+        self.wait(pause)?;
         match self.miner.reconnect(&mut *self.session) {
             Ok(()) => {
                 self.report_reconnected(error, self.reachability.outage());
@@ -183,7 +206,7 @@ impl<O: RecordOutput> Queries for ChangeStream<O> {
     }
 
     fn check_running(&mut self) -> Result<(), Closed> {
-        self.outbox.outlet.wait(Duration::ZERO)
+        self.wait(Duration::ZERO)
     }
 }
 

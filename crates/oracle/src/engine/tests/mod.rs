@@ -6,7 +6,6 @@ mod queries;
 mod rename_warnings;
 mod reselector;
 mod snapshots;
-mod stream;
 
 use std::sync::Arc;
 
@@ -49,7 +48,7 @@ fn database_with(value: &str) -> Fake {
 }
 
 /// Returns an update of `HR.T` whose SQL ends with `clauses`.
-fn update(clauses: &str) -> Change {
+pub(super) fn update(clauses: &str) -> Change {
     Change {
         at: sample::point(1, 150, 2),
         verb: Verb::Update,

@@ -18,8 +18,8 @@ use highwater_cdc::source::internal::{CodedWarning, warning_code};
 
 use crate::delivery::{Form, hash_of};
 use crate::engine::EngineSettings;
+use crate::engine::state::OffsetFields;
 use crate::mining::objects::CapturedObjects;
-use crate::position::Progress;
 use crate::schema::{LayoutVersion, Layouts};
 use crate::transaction::lob::assembler::LobMode;
 use crate::{Change, ColumnLayout, Image, OracleError, RedoRow, Scn, TableLayout, TableName, Verb};
@@ -146,7 +146,7 @@ impl Schema {
 
     /// Stores the renames of hidden columns in the offset, unless a stored version has them.
     /// Otherwise a restart would forget that such a column is hidden.
-    pub(in crate::engine) fn store_renames(&mut self, offset: &mut Progress) {
+    pub(in crate::engine) fn store_renames(&mut self, offset: &mut impl OffsetFields) {
         let renames = self.layouts.unstored_renames();
         if offset.position().base.renamed_columns != renames {
             offset.base().renamed_columns = renames;

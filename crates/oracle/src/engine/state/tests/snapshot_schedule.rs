@@ -7,7 +7,7 @@ use highwater_cdc::snapshot::{Progress, QueuedSnapshot, Refusal};
 use super::{first_offset, settings};
 use crate::Scn;
 use crate::engine::snapshot_reader::{ChunkLayout, Snapshots};
-use crate::engine::state::SnapshotSchedule;
+use crate::engine::state::{OffsetFields, SnapshotSchedule};
 use crate::mining::fake::table;
 use crate::snapshot::Snapshot;
 

@@ -5,12 +5,12 @@ use std::time::{Duration, Instant};
 use highwater_connector::{Generation, Hw, SourceOffset, SourceRecord};
 use tempfile::TempDir;
 
-use super::update;
+use super::ChangeStream;
 use crate::engine::migration::TrailEnd;
 use crate::engine::output::{Closed, RecordOutput};
 use crate::engine::queries::Queries;
-use crate::engine::state::tests::settings;
-use crate::engine::stream::ChangeStream;
+use crate::engine::state::tests::{schema_with, settings};
+use crate::engine::tests::update;
 use crate::engine::{JournalTopic, RecordPosition};
 use crate::mining::fake::{Fake, error, row, transaction};
 use crate::position::{CommitPoint, Position, ResumePoint};
@@ -124,7 +124,28 @@ fn a_transaction_is_interrupted_if_the_trail_ends_inside_it() {
     for (index, expected) in [(0, true), (1, false)] {
         let mut end = TrailEnd::new(generation);
         end.note(Hw { index, ..first_of_two.clone() });
-        let interrupted = end.interrupted(&stream.progress, &mut stream.transactions, &commit);
+        let interrupted = end.interrupted(&mut stream, &commit);
         assert_eq!(interrupted.unwrap().is_some(), expected);
     }
+}
+
+#[test]
+fn the_position_of_a_gap_event_no_longer_has_the_skip() {
+    let (mut stream, _directory) = open();
+    stream.progress.base().skipped_from = Some(Scn(50));
+
+    stream.report_gap(&schema_with(&[])).unwrap();
+    let offset = stream.outbox.last_sent().unwrap().position.offset();
+    assert_eq!(Position::read(&offset).unwrap().base.skipped_from, None);
+}
+
+#[test]
+fn only_the_joins_are_added_to_the_starting_position() {
+    let (mut stream, _directory) = open();
+    stream.progress.base().joined_tables = Some("{}".to_owned());
+    stream.progress.base().signal_offset = Some(7);
+
+    stream.add_joins_to_start();
+    assert_eq!(stream.stored().base.joined_tables.as_deref(), Some("{}"));
+    assert_eq!(stream.stored().base.signal_offset, None);
 }
