@@ -67,7 +67,9 @@ fn a_topic_grows_after_its_disk_has_failed_during_an_earlier_attempt() {
         let bench = Bench::new(&[]);
         bench.put();
         bench.fs.stop_after(Some(stop));
-        let _ = bench.log.add_partitions("t", 3);
+        if bench.log.add_partitions("t", 3).is_ok() {
+            continue;
+        }
         bench.fs.resume();
 
         let again = bench.log.add_partitions("t", 4);
