@@ -1,4 +1,7 @@
 //! Ends transactions, and writes the records of those that commit.
+//!
+//! `begin_commit` and `end_commit` enclose a commit. Between them, `advance_to` moves the position,
+//! and `begin_delivery` and `end_delivery` enclose the records of the changes.
 
 use highwater_cdc::source::Warnings;
 use highwater_connector::SourceRecord;
@@ -134,7 +137,7 @@ impl<O: RecordOutput> ChangeStream<O> {
     }
 
     /// Works like [`Self::reposition`], but starts at the dead letter of the last change. `first`
-    /// is the value of [`Self::unflushed`] before that change.
+    /// is the value of [`Self::unflushed`] before that change, so nothing may be flushed in between.
     pub(in crate::engine) fn reposition_from_dead_letter(
         &mut self,
         first: usize,

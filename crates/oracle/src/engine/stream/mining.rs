@@ -30,11 +30,15 @@ impl<O: RecordOutput> ChangeStream<O> {
         Ok(step)
     }
 
+    /// Reads a step with the first of these that decodes its rows: the online dictionary, one from the
+    /// redo, and the columns' places in their stored rows. Only then are rows left undecoded.
+    ///
+    /// `Step::Scanned` has no rows, and makes the caller try again with what was looked up.
+    /// `schema.lagging` receives the tables whose redo is older than the online dictionary.
     fn mine(&mut self, schema: &mut Schema, keeps_undecoded: bool) -> Result<Step, MiningError> {
         schema.lagging.clear();
         self.miner.use_versions(&schema.layouts, !self.settings.columns.is_empty());
         match self.mine_decoded(schema) {
-            // No dictionary matches the redo. Try the columns' stored positions, then placeholders.
             Err(MiningError::Stop(mut error)) if error.code == Code::DictionaryUnavailable => {
                 let tables = std::mem::take(&mut schema.lagging);
                 if self.miner.has_undecoded_new_table()

@@ -1,4 +1,7 @@
 //! Writes the records about a table that belong to no transaction: descriptions, gaps and snapshots.
+//!
+//! A record carries the offset as it was when its position was taken. A function therefore has a
+//! `position` argument if its caller must take the position before changing the offset or a layout.
 
 use std::sync::Arc;
 
@@ -85,6 +88,7 @@ impl<O: RecordOutput> ChangeStream<O> {
     pub(in crate::engine) fn report_gap(&mut self, schema: &Schema) -> Result<(), Stopped> {
         let Some(from) = self.progress.position().base.skipped_from else { return Ok(()) };
         let to = self.progress.resume_scn();
+        // This position still has `skipped_from`, so a restart among the gap records writes them again.
         let position = self.safe_position();
         let what = format!("an operator skipped the changes from SCN {from} to SCN {to}");
         tracing::warn!("{what}; reload the captured tables in their consumers");
@@ -243,15 +247,16 @@ impl<O: RecordOutput> ChangeStream<O> {
     }
 
     /// Emits the tombstone for a key, given with its partition, that a snapshot no longer has.
+    /// Flushes the output if it is full.
     pub(in crate::engine) fn emit_tombstone(
         &mut self,
-        table: (&SnapshotTable<'_>, u64),
+        (table, index): (&SnapshotTable<'_>, u64),
         key: (i32, Bytes),
         layouts: &Layouts,
         position: &RecordPosition,
     ) -> Result<(), Stopped> {
         self.delivery.snapshot_tombstone(
-            table,
+            (table, index),
             key,
             layouts,
             position,
