@@ -147,7 +147,8 @@ class ShapedDefinitions(BankTest):
         self.old.run("CREATE VIEW later AS SELECT id, state FROM notes GROUP BY id; DROP VIEW gone")
         self.new.run(views.format("of_boss", 7, 8) + "CREATE VIEW later AS SELECT 9 AS id, 'own' AS state")
 
-        self.assertIn("the target has its own object", self.shell(PROMOTE))
+        self.assertIn("the target has its own object", self.shell(PROMOTE, 3))
+        self.shell(f"{PROMOTE} --accept-rejected")
         self.assertEqual(self.new.run("TABLE of_boss; TABLE totals; TABLE later").split(), ["7", "8", "9|own"])
         self.assertEqual(self.new.run("SELECT to_regclass('gone') IS NULL"), "t")
 
