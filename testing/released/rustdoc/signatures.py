@@ -56,6 +56,9 @@ class Printer:
     def path(self, path: Json) -> str:
         """Writes a named type or trait with its arguments."""
         target = self.workspace.resolve(self.crate, path["id"], path["path"])
+        # The standard library's alias of `!`, which rustdoc writes as `never`.
+        if target == "core::convert::Infallible":
+            return "never"
         if isinstance(target, str):
             return target + self._arguments(path["args"])
         if target.kind == "type_alias":

@@ -84,6 +84,7 @@ COMPATIBLE = {
     "new_default": ("pub trait T { fn f(&self); }", "pub trait T { fn f(&self) {} fn g(&self) {} }"),
     "spelling": ("pub fn f<T: Send>(a: &T) {}", "#[deprecated] pub const fn f<T>(b: &T) where T: Send {}"),
     "alias": ("pub fn f(_: Result<u8, i8>) {}", "pub type R<T, E = i8> = Result<T, E>; pub fn f(_: R<u8>) {}"),
+    "never": ("pub fn f() -> std::convert::Infallible { loop {} }", "pub fn f() -> ! { loop {} }"),
     "manual_clone": (
         "#[derive(Clone, Copy)] pub struct S;",
         "#[derive(Copy)] pub struct S; impl Clone for S { fn clone(&self) -> S { S } }",
