@@ -119,6 +119,9 @@ def _url(options: Options, begin: str) -> str:
 def _context(tls: Tls) -> ssl.SSLContext:
     try:
         context = ssl.create_default_context(cafile=tls.ca)
+        if tls.ca:
+            # The strict rules reject a CA without a key usage, which is what `openssl req -x509` writes.
+            context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         if tls.identity:
             context.load_cert_chain(*tls.identity)
         return context

@@ -15,9 +15,10 @@ from testing.e2e.libraries.shop import opened
 from testing.support.waiting import wait_until
 
 PASSWORD = "not-to-be-printed"
+# The CA states no key usage, as `openssl req -x509` writes it.
 CREDENTIALS = f"""
 new="openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
-$new -subj /CN=ca -keyout ca.key -out ca.pem -addext keyUsage=keyCertSign
+$new -subj /CN=ca -keyout ca.key -out ca.pem
 for name in server ann; do
     $new -subj /CN=$name -keyout $name.key -out $name.pem -CA ca.pem -CAkey ca.key \\
         -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE

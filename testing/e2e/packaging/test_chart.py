@@ -171,7 +171,7 @@ class Pods(ShopTest):
         super().setUp()
         key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -x509 -days 30"
         self.server.run(
-            f"openssl req {key} -subj /CN=ca -keyout ca.key -out ca.crt"
+            f"openssl req {key} -subj /CN=ca -keyout ca.key -out ca.crt -addext keyUsage=keyCertSign"
             f" && openssl req {key} -subj /CN=highwater -CA ca.crt -CAkey ca.key -keyout tls.key -out tls.crt"
             " -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE"
             " && highwater user add root --users-file users.toml --role admin --no-password"
