@@ -49,7 +49,13 @@ impl Producer {
     /// Creates a producer for a transactional id. Its initialization aborts the previous producer's
     /// open transaction.
     pub fn transactional(load: &Load, id: &str, time_out: &str) -> Self {
-        let settings = [("transactional.id", id), ("transaction.timeout.ms", time_out)];
+        let settings = [
+            ("transactional.id", id),
+            ("transaction.timeout.ms", time_out),
+            // After a second bootstrap, librdkafka 2.16.0 waits for its discarded connection to the
+            // group's coordinator, so that `send_offsets_to_transaction` times out.
+            ("metadata.recovery.strategy", "none"),
+        ];
         let producer = Self::new(load, &settings);
         let begin = || producer.inner.init_transactions(WAIT_TIMEOUT);
         if settle(load, id, begin) != OperationResult::Done {
