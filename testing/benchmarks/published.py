@@ -6,14 +6,14 @@ they depend on the machine. A figure that is not listed here cannot fail a run.
 
 PUBLISHED: dict[str, dict[str, float]] = {
     "postgres": {
-        "rate_of_pg_recvlogical": 238_100 / 118_400,
-        "cpu_of_pg_recvlogical": 3.9 / 4.3,
-        "rate_of_debezium": 238_100 / 38_400,
-        "peak_mb": 108,
-        "avro_cpu_of_debezium": 16.6 / 69.1,
-        "avro_peak_mb": 77,
-        "snapshot_rate_of_psql": 254_000 / 582_000,
-        "median_latency_of_debezium": 2.8 / 8.7,
+        "rate_of_pg_recvlogical": 174_800 / 102_300,
+        "cpu_of_pg_recvlogical": 3.8 / 5.8,
+        "rate_of_debezium": 174_800 / 42_000,
+        "peak_mb": 78,
+        "avro_cpu_of_debezium": 10.4 / 52.7,
+        "avro_peak_mb": 88,
+        "snapshot_rate_of_psql": 327_100 / 871_500,
+        "median_latency_of_debezium": 2.0 / 2.5,
     },
     "mysql": {
         "rate_of_debezium": 288_200 / 28_000,
