@@ -160,7 +160,7 @@ class Replications(TargetTest):
         in_copy("UPDATE orders SET note = 'wrong'")
         page, second = (self.open("connectors/halted-sink/target", java_script_enabled=it) for it in (True, False))
         self.verify(page, seconds="3600")
-        expect(page.locator("#step")).to_contain_text("Rechecking 1 keys")
+        expect(page.locator("#step")).to_contain_text("a difference must last 3600 s")
         self.verify(second)
         expect(second.locator("main")).to_contain_text("connector halted-sink is already being verified")
         press(page, "Cancel the comparison")
