@@ -176,13 +176,15 @@ impl Client {
         let method = route.method(&self.settings);
         let url = route.url.as_ref().unwrap_or(&self.settings.url);
         let mut request = self.http.request(method, url.clone()).body(body.clone());
-        request = request.header("webhook-id", id).header("idempotency-key", id);
+        // As text, a header's value would be limited to ASCII.
+        request = request.header("webhook-id", id.as_bytes());
+        request = request.header("idempotency-key", id.as_bytes());
         request = request.header("webhook-timestamp", timestamp);
         if let Some(signature) = signer.sign(id, timestamp, body) {
             request = request.header("webhook-signature", signature);
         }
         for (name, value) in &route.headers {
-            request = request.header(*name, value);
+            request = request.header(*name, value.as_bytes());
         }
         let timed_out = |_| format!("no response within {} ms", limit.as_millis());
         timeout(limit, request.send()).await.map_err(timed_out)?.map_err(cause)

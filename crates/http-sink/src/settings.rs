@@ -494,7 +494,7 @@ fn headers(config: &Config, url: &Url) -> Result<HeaderMap, Problem> {
             return Err(problem("cannot be combined with a user or password in http.url"));
         }
         // A secret from a file often ends with a line break.
-        let mut value = HeaderValue::try_from(given.text(key).trim())
+        let mut value = HeaderValue::from_bytes(given.text(key).trim().as_bytes())
             .map_err(|_| problem("must not contain line breaks or other control characters"))?;
         value.set_sensitive(true);
         if headers.len() == 100 || headers.insert(name, value).is_some() {

@@ -199,7 +199,7 @@ impl Client {
         if credential.is_empty() {
             head
         } else {
-            head.header(&self.connection.login.header, credential)
+            head.header(&self.connection.login.header, credential.as_bytes())
         }
     }
 

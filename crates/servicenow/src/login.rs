@@ -58,7 +58,7 @@ impl Login {
                 let key = needed(config, keys::API_KEY)?;
                 let invalid = |_| Problem::new(keys::API_KEY_HEADER, "is not a valid header name");
                 header = name.trim().parse().map_err(invalid)?;
-                let is_valid = HeaderValue::from_str(key.trim()).is_ok();
+                let is_valid = HeaderValue::from_bytes(key.trim().as_bytes()).is_ok();
                 ensure(is_valid, keys::API_KEY, "must not contain control characters")?;
                 Scheme::Fixed(key.trim().to_owned())
             }

@@ -51,7 +51,7 @@ class Delivery(HttpSinkTest):
         self.respond(lambda _: next(waits, 200))
         note = 'é"\r\nx-injected: 1'
         self.write([(note, note)])
-        self.create({"http.signing.secrets": f"{SECRET},\n{OTHER_SECRET}", "http.headers.X-Team": "a b\n"})
+        self.create({"http.signing.secrets": f"{SECRET},\n{OTHER_SECRET}", "http.headers.X-Team": "a ü\n"})
         first, second = self.arrived(2)
         for request, secret in itertools.product([first, second], [SECRET, OTHER_SECRET]):
             record = Webhook(secret).verify(request.body, request.headers)
@@ -60,7 +60,8 @@ class Delivery(HttpSinkTest):
         self.assertEqual(first.body, second.body)
         self.assertLess(int(first.headers["webhook-timestamp"]), int(second.headers["webhook-timestamp"]))
         self.assertGreaterEqual(second.time - first.time, 1)
-        self.assertEqual((first.headers["x-team"], first.headers["content-type"]), ("a b", "application/json"))
+        team = first.headers["x-team"].encode("latin-1").decode()
+        self.assertEqual((team, first.headers["content-type"]), ("a ü", "application/json"))
         self.assertNotIn("x-injected", first.headers)
         place = {"topic": self.topic, "partition": 0, "offset": "0", "headers": {}}
         self.assertEqual(record, record | place | {"key": {"id": note}, "value": {"note": note}})

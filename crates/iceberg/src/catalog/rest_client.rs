@@ -100,7 +100,7 @@ impl RestClient {
             Request::builder().method(method).uri(url).header(CONTENT_TYPE, "application/json");
         let mut secret = self.bearer_token()?;
         if let Some(token) = &secret {
-            request = request.header(AUTHORIZATION, format!("Bearer {token}"));
+            request = request.header(AUTHORIZATION, format!("Bearer {token}").into_bytes());
         }
 
         let mut request = request.body(body.map(Value::to_string).unwrap_or_default().into())?;

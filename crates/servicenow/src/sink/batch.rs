@@ -120,7 +120,7 @@ fn response(item: &Value) -> Option<Response<Bytes>> {
     let mut response =
         Response::builder().status(u16::try_from(item["status_code"].as_u64()?).ok()?);
     for header in item["headers"].as_array().into_iter().flatten() {
-        response = response.header(header["name"].as_str()?, header["value"].as_str()?);
+        response = response.header(header["name"].as_str()?, header["value"].as_str()?.as_bytes());
     }
     response
         .body(BASE64_STANDARD.decode(item["body"].as_str().unwrap_or_default()).ok()?.into())

@@ -184,7 +184,7 @@ impl Api {
         authorization: Option<String>,
     ) -> Result<Self, Problem> {
         let mut authorization = authorization
-            .map(HeaderValue::try_from)
+            .map(|text| HeaderValue::from_bytes(text.as_bytes()))
             .transpose()
             .map_err(|_| Problem::new(PASSWORD, "must not contain control characters"))?;
         if let Some(value) = &mut authorization {
