@@ -80,6 +80,9 @@ class NewPipelines(unittest.TestCase):
             "alter T add_column C",
             "insert T ID=1",
         )
+        # A position without a mined change looks like one that an operator has set.
+        self.source("update T 1 C=mined", "settle")
+        self.await_rows('"C"', "mined")
         reads = self.heard("SHOP.T")
         self.while_stopped(
             "insert T ID=200 A=ä B=b C=c", "alter T add_column D", "update T 1 C=x D=d", "alter T add_column E"
