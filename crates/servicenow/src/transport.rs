@@ -49,7 +49,7 @@ impl Http {
     pub(crate) fn new(config: &Config, allowed: &AllowedPaths) -> Result<Self, Problem> {
         let builder = client_builder(tls::client_config(config, allowed)?)
             .connect_timeout(config.millis(keys::CONNECT_TIMEOUT))
-            .user_agent(config.text(keys::USER_AGENT))
+            .user_agent(config.text(keys::USER_AGENT).as_bytes())
             .gzip(true)
             .pool_idle_timeout(IDLE_TIMEOUT);
         let builder = proxy(config)?.into_iter().fold(builder, reqwest::ClientBuilder::proxy);

@@ -72,7 +72,7 @@ pub(super) async fn send(
     }
 
     for (name, value) in headers {
-        request = request.header(*name, value);
+        request = request.header(*name, value.as_bytes());
     }
 
     let body = body.clone().unwrap_or_default();
