@@ -26,6 +26,7 @@ mod compression;
 mod cursor;
 mod error;
 mod header;
+mod lz4;
 mod marker;
 mod record;
 mod rewrite;

@@ -4,10 +4,9 @@ use std::io::{self, Read, Write};
 
 use flate2::read::MultiGzDecoder;
 use flate2::write::GzEncoder;
-use lz4_flex::frame::{BlockSize, FrameDecoder, FrameEncoder, FrameInfo};
 use zstd::zstd_safe::CParameter;
 
-use super::{BatchError, snappy};
+use super::{BatchError, lz4, snappy};
 
 /// The largest size that a zstd frame may declare for it to be allocated before decompression.
 const TRUSTED_SIZE: usize = 1 << 20;
@@ -55,7 +54,7 @@ impl Compression {
             Self::None => Ok(bytes.to_vec()),
             Self::Gzip => gzip(level, bytes),
             Self::Snappy => snappy::compress(bytes),
-            Self::Lz4 => lz4(bytes),
+            Self::Lz4 => lz4::compress(bytes),
             // Level 3 is Kafka's default.
             Self::Zstd => zstd_frame(level.unwrap_or(3), bytes),
         };
@@ -68,7 +67,7 @@ impl Compression {
             Self::None => read_bounded(bytes, limit),
             Self::Gzip => read_bounded(MultiGzDecoder::new(bytes), limit),
             Self::Snappy => snappy::decompress(bytes, limit),
-            Self::Lz4 => read_bounded(FrameDecoder::new(bytes), limit),
+            Self::Lz4 => lz4::decompress(bytes, limit),
             Self::Zstd => match unzstd_in_one_step(bytes, limit) {
                 Some(body) => Ok(Some(body)),
                 None => {
@@ -118,14 +117,6 @@ fn gzip(level: Option<i32>, bytes: &[u8]) -> io::Result<Vec<u8>> {
     let mut encoder = GzEncoder::new(Vec::new(), level);
     encoder.write_all(bytes)?;
     encoder.finish()
-}
-
-fn lz4(bytes: &[u8]) -> io::Result<Vec<u8>> {
-    // Kafka's block size. A reader allocates a whole block for each batch.
-    let frame = FrameInfo::new().block_size(BlockSize::Max64KB);
-    let mut encoder = FrameEncoder::with_frame_info(frame, Vec::new());
-    encoder.write_all(bytes)?;
-    encoder.finish().map_err(io::Error::other)
 }
 
 #[cfg(test)]
