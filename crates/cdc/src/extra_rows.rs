@@ -2,6 +2,10 @@
 
 use std::collections::BTreeMap;
 
+/// The name of a sink's fact that lists, as JSON, the tables that it will read again because of an
+/// unlogged cascade. Extra rows are expected in their copies, so they get no finding.
+pub const PENDING_CASCADES_FACT: &str = "pending_cascades";
+
 /// The result of comparing one table with its copy.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ExtraRowsFinding {

@@ -77,7 +77,7 @@ pub mod internal {
     pub use crate::direct::outcome::{DirectOutcome, DirectReport};
     pub use crate::direct::spare::SpareConnections;
     pub use crate::encode::cells::{CellEncoder, UnsuitableRow};
-    pub use crate::extra_rows::ExtraRowsFinding;
+    pub use crate::extra_rows::{ExtraRowsFinding, PENDING_CASCADES_FACT};
     pub use crate::filter::renames::{ListedTables, TableRenames};
     pub use crate::read_reason::{ReadReason, attach_hidden_rows, has_hidden_rows};
     pub use crate::rules::filter::add_later_names;

@@ -143,7 +143,8 @@ class Changes(KeyedTest):
             INSERT INTO parents VALUES (1), (2);
             INSERT INTO children VALUES (1, 1), (2, 2); INSERT INTO friends VALUES (1, 1)""")
         url = f"mysql://{mysql.CAPTURE}@127.0.0.1:{source.port}/shop"
-        self.write({"store": self.destination()}, url=url, password=mysql.CAPTURE_PASSWORD)
+        destination = self.destination({"audit.busy.percent": 100, "audit.interval.ms": 1000})
+        self.write({"store": destination}, url=url, password=mysql.CAPTURE_PASSWORD)
         self.apply("--yes")
         self.has("children", [{"id": 1, "parent": 1}, {"id": 2, "parent": 2}])
         self.has("friends", [{"id": 1, "parent": 1}])
@@ -152,6 +153,11 @@ class Changes(KeyedTest):
         self.has("children", [{"id": 2, "parent": 2}])
         self.has("friends", [{"id": 1, "parent": None}])
         self.verify()
+
+        # The second read follows a pause, in which the audit and `verify` can see the deleted row.
+        source.run("DELETE FROM parents WHERE id = 2", "shop")
+        self.server.run(["pipeline", "verify", "shop", "--recheck", "1s"])
+        self.has("children", [])
 
 
 class Faults(KeyedTest):

@@ -35,5 +35,6 @@ pub fn verified_extra_rows(findings: &Findings, at_ms: i64) -> Vec<ExtraRowsFind
         let table = qualified(&report.source);
         (has_extra_rows || is_whole).then_some(ExtraRowsFinding { table, has_extra_rows, at_ms })
     };
-    findings.comparison.reports.iter().filter_map(finding).collect()
+    let found = findings.comparison.reports.iter().filter_map(finding);
+    found.filter(|it| !findings.pending_cascades.contains(&it.table)).collect()
 }

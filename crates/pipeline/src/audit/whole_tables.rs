@@ -30,6 +30,7 @@ use super::meter::BusyMeter;
 use super::schedule::Pace;
 use super::step::{BARRIER_COST, MAX_TABLES, await_barrier, now, remedy, status_text};
 use super::{AuditServer, Hindrance, Ledger, Observation, Schedule, Side, scope};
+use crate::verify::cascades::pending_cascades;
 use crate::verify::rows::UncapturedColumns;
 use crate::verify::stops::{TableStops, stop_of, table_stops};
 
@@ -105,7 +106,7 @@ impl<S: AuditServer> WholeTableStep<'_, S> {
         let began = self.meter.busy();
         let mut findings = self.compare(session, &tables, &due, MIN_RECHECK).await?;
         for _ in 0..CONFIRMATIONS {
-            self.confirm(&tables, &mut findings).await?;
+            self.confirm(ledger, &tables, &mut findings).await?;
         }
 
         let busy_per_table = self.meter.busy().saturating_sub(began) / due.len() as u32;
@@ -233,13 +234,15 @@ impl<S: AuditServer> WholeTableStep<'_, S> {
     }
 
     /// Compares the differing tables again after a barrier, and keeps the differences that remain.
+    /// A table that awaits its read after a cascade is exempted instead, and loses its finding.
     async fn confirm(
         &mut self,
+        ledger: &mut Ledger,
         tables: &WholeTables,
         findings: &mut BTreeMap<String, TableFinding>,
     ) -> Result<(), Hindrance> {
         let differing = findings.iter().filter(|(_, finding)| finding.is_different());
-        let names: Vec<_> = differing.map(|(name, _)| name.clone()).collect();
+        let mut names: Vec<_> = differing.map(|(name, _)| name.clone()).collect();
         if names.is_empty() {
             return Ok(());
         }
@@ -256,6 +259,17 @@ impl<S: AuditServer> WholeTableStep<'_, S> {
 
         // A row that keeps changing must get the time that a change needs to reach the target.
         let recheck = MIN_RECHECK + began.elapsed() * 2;
+
+        let sink = self.observation.pipeline.names().sink;
+        let cascades = self.meter.wait(pending_cascades(self.server.api(), sink)).await?;
+        for name in names.extract_if(.., |name| cascades.contains(name)) {
+            findings.remove(&name);
+            ledger.table(&name).exempt(Gap::Exempt, "it awaits a read after a cascade", now());
+        }
+        if names.is_empty() {
+            return Ok(());
+        }
+
         // `None` depends only on `self.observation`, with which `run` has already got a session.
         let Some(session) = self.open_source().await? else { return Ok(()) };
         for (name, later) in self.compare(session, tables, &names, recheck).await? {

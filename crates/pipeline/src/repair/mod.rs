@@ -91,7 +91,7 @@ fn repair_failed(hindrance: Hindrance) -> CommandError {
 pub async fn plan(server: &impl AuditServer, findings: &Findings) -> Result<Plan, CommandError> {
     let observation = server.observe().await.map_err(repair_failed)?;
     let pipeline = observation.connectors();
-    let Findings { comparison, all } = findings;
+    let Findings { comparison, all, .. } = findings;
     let different: Vec<_> = comparison.reports.iter().filter(|it| needs_repair(it)).collect();
     // A table may have stopped since the comparison.
     let stops = table_stops(server.api(), &pipeline.sink.name).await?;

@@ -68,6 +68,6 @@ pub async fn recheck_repaired(
     comparison
         .remarks
         .push("After the repair, only the repaired rows were compared again.".to_owned());
-    let findings = Findings { comparison, all };
+    let findings = Findings { comparison, all, pending_cascades: earlier.pending_cascades.clone() };
     Some((findings.result(&connectors), findings))
 }

@@ -3,9 +3,10 @@
 //! `verdict` evaluates a comparison, `advice` says how to repair it, and `report` formats it. `stored`
 //! compares inside the server, with the logins of a pipeline's connectors. `rows` opens a source whose
 //! connector reads the rows. `pipeline` compares all copies of one pipeline. `stops` finds the tables
-//! that no repair can reach.
+//! that no repair can reach, and `cascades` those that the sink is about to repair.
 
 pub(crate) mod advice;
+pub(crate) mod cascades;
 pub(crate) mod pipeline;
 pub(crate) mod report;
 pub(crate) mod rows;

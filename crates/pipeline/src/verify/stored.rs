@@ -32,6 +32,7 @@ use highwater_verify::{
 use serde_json::json;
 
 use super::advice::{Advice, advice, obstacle_in_settings};
+use super::cascades::pending_cascades;
 use super::rows::{RowLogin, UncapturedColumns, prefixed_lists};
 use super::stops::table_stops;
 use super::verdict::{self, CUT_OVER, DIFFERENT};
@@ -56,6 +57,8 @@ pub struct Findings {
     pub(crate) comparison: Comparison,
     /// All tables of the source.
     pub(crate) all: Vec<Listed>,
+    /// The tables whose copies were expected to have extra rows when the comparison ended.
+    pub(crate) pending_cascades: BTreeSet<String>,
 }
 
 impl Findings {
@@ -214,6 +217,7 @@ impl StoredPipeline {
             error.what = redact(&error.what);
         }
         comparison.stops = table_stops(api, &self.sink).await?;
+        let pending_cascades = pending_cascades(api, &self.sink).await?;
 
         pipeline.source.config =
             with_present_names(api, &self.source, &pipeline.source.config).await?;
@@ -221,7 +225,7 @@ impl StoredPipeline {
             self.repair_condition.is_some() && obstacle_in_settings(&pipeline).is_none();
         Ok((
             finished_comparison(&comparison, &pipeline, &all, can_repair),
-            Findings { comparison, all },
+            Findings { comparison, all, pending_cascades },
         ))
     }
 

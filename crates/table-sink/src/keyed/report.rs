@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 
+use highwater_cdc::internal::PENDING_CASCADES_FACT;
 use highwater_cdc::source::internal::warning_code;
 use highwater_connector::Fact;
 use highwater_connector::remedy::Action;
@@ -17,6 +18,7 @@ use serde_json::json;
 use super::KeyedStore;
 use super::saved::CopiedTable;
 use super::writer::KeyedWriter;
+use crate::state::Defect;
 use crate::status::CopyStatus;
 
 const STOP_REMEDY: &str =
@@ -60,6 +62,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
         let departed = self.reporter.departed_tables();
         let mut status = CopyStatus::default();
         let mut stops = Stops::new();
+        let mut cascades = Vec::new();
         for (name, table) in &self.committed.tables {
             let source = table.source.as_str();
             if table.is_uncaptured || departed.contains(source) {
@@ -72,6 +75,9 @@ impl<S: KeyedStore> KeyedWriter<S> {
 
             status.add_defect(&format!("copy {name}"), source, &table.state);
             self.add_differing_rows(table, &mut status);
+            if table.state.defect() == Some(Defect::UnloggedCascade) {
+                cascades.push(source);
+            }
         }
 
         layer.copies.iter().for_each(|copy| self.add_differing_rows(copy, &mut status));
@@ -96,6 +102,9 @@ impl<S: KeyedStore> KeyedWriter<S> {
         }
 
         let mut facts = facts_with_stops(status, &stops, self.swept_rows);
+        if !cascades.is_empty() {
+            facts.push((PENDING_CASCADES_FACT, json!(cascades).to_string()));
+        }
         facts.extend(layer.facts);
         self.reporter.publish(self.rows, facts);
     }
