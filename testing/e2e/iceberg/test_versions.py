@@ -88,10 +88,15 @@ class Cascades(LakeTest):
     def test_a_child_that_matches_only_by_collation_is_read_again(self):
         self.sql("""CREATE TABLE a (id char(3) PRIMARY KEY); INSERT INTO a VALUES ('abc'), ('x');
             CREATE TABLE b (id int PRIMARY KEY, a char(3), FOREIGN KEY (a) REFERENCES a (id) ON DELETE CASCADE);
-            INSERT INTO b VALUES (1, 'abc'), (2, 'ABC'), (3, 'x')""")
+            INSERT INTO b VALUES (1, 'abc'), (2, 'ABC'), (3, 'X')""")
         self.replicate()
         self.sql("DELETE FROM a WHERE id = 'abc'")
         wait_until("both children are gone", lambda: self.column("b", "id") == [3], every=0.5)
+
+        # The second read follows a pause, in which `verify` can see the deleted row.
+        self.sql("DELETE FROM a WHERE id = 'x'")
+        self.server.run(["pipeline", "verify", self.name, "--recheck", "1s"])
+        wait_until("the last child is gone", lambda: self.column("b", "id") == [], every=0.5)
 
 
 class LargeCascades(LakeTest):

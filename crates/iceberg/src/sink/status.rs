@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use highwater_cdc::internal::PENDING_CASCADES_FACT;
 use highwater_cdc::source::internal::{CodedWarning, warning_code};
 use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::{Fact, Retry, name_part};
 use highwater_destination::Reporter;
 use highwater_destination::internal::{SWEPT_ROWS_FACT, kept_rows_facts};
+use serde_json::json;
 
 use super::checkpoint::Defect;
 use super::errors::replacement;
@@ -62,6 +64,7 @@ pub(super) fn publish(lake: &Lake, reporter: &Reporter) {
     status.warnings.extend(erasure_warning(lake));
     status.warnings.extend(snapshot_warning(lake));
     status.facts.extend(numbers_as_strings(lake).map(|text| ("numbers_as_strings", text)));
+    status.facts.extend(pending_cascades(lake).map(|json| (PENDING_CASCADES_FACT, json)));
     status.facts.push(("columns_renamed", renamed_columns(lake).join(", ")));
     let StatusReport { mut facts, warnings, incomplete } = status;
     facts.push(("tables_incomplete", Vec::from_iter(incomplete).join(", ")));
@@ -87,6 +90,14 @@ fn counters(lake: &Lake) -> Vec<Fact> {
     ];
     let all = rare.into_iter().filter(|(_, count)| *count > 0);
     all.map(|(name, count)| (name, count.to_string())).collect()
+}
+
+/// Lists, as JSON, the tables in which a cascade could not be repeated exactly.
+fn pending_cascades(lake: &Lake) -> Option<String> {
+    let tables = lake.state.ledger.tables.iter();
+    let pending = tables.filter(|(_, entry)| entry.defects.contains_key(&Defect::Cascade));
+    let names: Vec<_> = pending.map(|(name, _)| name).collect();
+    (!names.is_empty()).then(|| json!(names).to_string())
 }
 
 fn and_others(count: usize, predicate: &str) -> String {

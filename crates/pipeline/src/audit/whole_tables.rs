@@ -234,7 +234,7 @@ impl<S: AuditServer> WholeTableStep<'_, S> {
     }
 
     /// Compares the differing tables again after a barrier, and keeps the differences that remain.
-    /// A table that awaits its read after a cascade is exempted instead, and loses its finding.
+    /// A table that awaits its read after a cascade loses its finding, and is exempt until the next step.
     async fn confirm(
         &mut self,
         ledger: &mut Ledger,

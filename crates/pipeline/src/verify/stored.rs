@@ -57,7 +57,7 @@ pub struct Findings {
     pub(crate) comparison: Comparison,
     /// All tables of the source.
     pub(crate) all: Vec<Listed>,
-    /// The tables whose copies were expected to have extra rows when the comparison ended.
+    /// The tables whose copies were expected to have extra rows when the comparison began or ended.
     pub(crate) pending_cascades: BTreeSet<String>,
 }
 
@@ -207,6 +207,8 @@ impl StoredPipeline {
         redact: &dyn Fn(&str) -> String,
     ) -> Result<(FinishedComparison, Findings), CommandError> {
         let mut pipeline = self.connectors(settings);
+        // A table's read can end before the comparison does.
+        let mut cascades = pending_cascades(api, &self.sink).await.unwrap_or_default();
         let compared = Box::pin(self.compare(api, host, &pipeline, settings, recheck)).await;
         let (mut comparison, all) = compared.map_err(|mut error| {
             error.what = redact(&error.what);
@@ -217,7 +219,7 @@ impl StoredPipeline {
             error.what = redact(&error.what);
         }
         comparison.stops = table_stops(api, &self.sink).await?;
-        let pending_cascades = pending_cascades(api, &self.sink).await?;
+        cascades.extend(pending_cascades(api, &self.sink).await?);
 
         pipeline.source.config =
             with_present_names(api, &self.source, &pipeline.source.config).await?;
@@ -225,7 +227,7 @@ impl StoredPipeline {
             self.repair_condition.is_some() && obstacle_in_settings(&pipeline).is_none();
         Ok((
             finished_comparison(&comparison, &pipeline, &all, can_repair),
-            Findings { comparison, all, pending_cascades },
+            Findings { comparison, all, pending_cascades: cascades },
         ))
     }
 
