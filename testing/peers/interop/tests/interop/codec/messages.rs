@@ -1,7 +1,4 @@
-//! Comparison with the codec of the `kafka-protocol` crate, in every version that both support.
-//!
-//! That crate lacks ListOffsets 11. `crates/protocol/src/tests/known.rs` compares it with version 10,
-//! which has the same fields.
+//! Comparison with the codec of the `kafka-protocol` crate, in every version that Highwater supports.
 
 use std::fmt::Debug;
 
@@ -12,19 +9,17 @@ use kafka_protocol::messages as theirs;
 use kafka_protocol::protocol::{Decodable, Encodable};
 use proptest::prelude::*;
 
-/// Returns the versions that both codecs support.
-fn shared<M: Message, T: kafka_protocol::protocol::Message>() -> impl Iterator<Item = i16> {
-    M::VERSIONS.filter(|version| (T::VERSIONS.min..=T::VERSIONS.max).contains(version))
-}
+/// A field of TxnOffsetCommit, by Highwater's name and by the one that it has in later versions.
+const RENAMED_FIELD: (&str, &str) = ("generation_id:", "generation_id_or_member_epoch:");
 
 /// Asserts that the reference codec decodes Highwater's bytes to the same fields, and re-encodes
 /// them identically.
 fn agree<M, T>(choices: &[u8])
 where
     M: Message + Sample + Debug + PartialEq,
-    T: kafka_protocol::protocol::Message + Encodable + Decodable + Debug,
+    T: Encodable + Decodable + Debug,
 {
-    for version in shared::<M, T>() {
+    for version in M::VERSIONS {
         let (message, mut bytes) = sampled::<M>(choices, version);
         let ours = bytes.clone();
         let theirs = T::decode(&mut bytes, version).unwrap();
@@ -44,7 +39,8 @@ fn assert_same_fields(ours: &impl Debug, theirs: &impl Debug) {
     let (ours, theirs) = (format!("{ours:?}"), format!("{theirs:?}"));
     let mut rest = words(&theirs);
     for word in words(&ours) {
-        assert!(rest.any(|their| their == word), "{word} of {ours} is not in {theirs}");
+        let is_found = rest.any(|their| their == word || (word, their) == RENAMED_FIELD);
+        assert!(is_found, "{word} of {ours} is not in {theirs}");
     }
 }
 
@@ -154,17 +150,5 @@ proptest! {
                 prop_assert!(bytes.is_empty());
             }
         }
-    }
-}
-
-/// Ensures that no version is silently left out of the comparison.
-#[test]
-fn only_list_offsets_11_is_not_compared() {
-    for api in ApiKey::ALL.iter().copied() {
-        let theirs = theirs::ApiKey::try_from(api as i16).unwrap().valid_versions();
-        let skipped: Vec<i16> =
-            api.versions().filter(|version| !(theirs.min..=theirs.max).contains(version)).collect();
-        let expected = if api == ApiKey::ListOffsets { vec![11] } else { vec![] };
-        assert_eq!(skipped, expected, "{api:?}");
     }
 }
