@@ -122,10 +122,12 @@ class ShapePlans(UnattendedTest):
 
         self.write({"staging": plain | RULES | {"rename": {**RULES["rename"], "sales": "eu.big_sales"}}})
         self.apply("--yes")
+        # A column that goes during a comparison leaves its table incomplete.
+        loud = "SELECT attname FROM pg_attribute WHERE attname = 'loud'"
+        wait_until("the generated column is gone", lambda: not self.sql(loud, "copy"))
         self.highwater("pipeline", "verify")
         self.has_definitions("REFERENCES people(login)", "amount > 0", without="SECRET|of_sale")
         self.assertNotIn("SECRET", self.rows("people") + self.rows("eu.big_sales"))
-        self.assertEqual(self.sql("SELECT attname FROM pg_attribute WHERE attname = 'loud'", "copy"), "")
         self.assertEqual(self.rows("items"), "1|1\n2|2")
 
         self.write({"staging": plain})
