@@ -54,7 +54,9 @@ async fn apache_kafka_works_over_tls_with_every_sasl_mechanism() {
     let node = apache::start(&["security=sasl_ssl", "connections.max.reauth.ms=2000"]).await;
     let bootstrap = apache::bootstrap(&node);
     let topic = NewTopic::of_one("trail");
-    let admin = Admin::new(reader(bootstrap.clone()));
+    // A new JVM is slow in its first handshake.
+    let patient = ReaderSettings { retry_for: SOON, ..Default::default() };
+    let admin = Admin::new(Reader::with_settings(bootstrap.clone(), patient));
     assert!(admin.create_topic(&topic).await.unwrap());
     let tls = bootstrap.security.tls.clone();
     let as_user = |tls: &Option<Tls>, user: Option<Sasl>| {
