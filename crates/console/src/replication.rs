@@ -64,7 +64,7 @@ async fn render(visit: &Visit, failure: Option<Failure>) -> Page {
         return Ok(redirect_to_tab(visit, "tables"));
     }
 
-    let target = visit.fetch::<SinkTarget>(&highwater_path(visit, "target")).await;
+    let target = visit.fetch_report::<SinkTarget>(&highwater_path(visit, "target")).await;
     let has_replication =
         target.as_ref().is_ok_and(|it| it.feeds.iter().any(|feed| feed.replication));
     heading.may.verify = visit.pass.allows(Operation::ClusterAction, Resource::Cluster)

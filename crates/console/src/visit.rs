@@ -2,13 +2,14 @@
 //! call the REST API and build the response.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use axum::body::{Body, to_bytes};
 use axum::extract::{FromRequest, FromRequestParts as _, RawPathParams, Request};
 use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use highwater_access::{Principal, Session};
+use highwater_control::error::NOT_DONE;
 use highwater_control::internal::PluginKey;
 use highwater_control::server::decode;
 use highwater_control::text::segment;
@@ -21,6 +22,9 @@ use tower_service::Service as _;
 use super::{Console, login, render};
 
 const FORM_EXPIRED: &str = "CONSOLE_FORM_EXPIRED";
+
+/// Maximum wait for a report in a page. The browser gives up on the whole page after ten seconds.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// A page, or the reason why it cannot be shown.
 pub(super) type Page = Result<Response, Failure>;
@@ -231,6 +235,15 @@ impl Visit {
         self.decode(&self.get(path).await?)
     }
 
+    /// Does what [`Self::fetch`] does for a report that reads the log, and fails in time to show the rest of the page.
+    pub(super) async fn fetch_report<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
+        tokio::time::timeout(REPORT_TIMEOUT, self.fetch(path)).await.unwrap_or_else(|_| {
+            let what = format!("the log did not answer within {} s", REPORT_TIMEOUT.as_secs());
+            let remedy = "retry; highwater doctor checks the log";
+            Err(self.fail(StatusCode::SERVICE_UNAVAILABLE, NOT_DONE, &what, remedy))
+        })
+    }
+
     /// Returns the definitions of a connector class's configuration keys.
     pub(super) async fn plugin_keys(&self, class: &str) -> Result<Vec<PluginKey>, Failure> {
         self.fetch(&format!("/connector-plugins/{}/config", segment(class))).await
@@ -280,5 +293,39 @@ impl Visit {
     pub(super) fn not_found(&self) -> Failure {
         let error = json!({ "what": "the console has no page at this address" });
         Failure { status: StatusCode::NOT_FOUND, error, frame: Arc::clone(&self.frame) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::Router;
+    use axum::extract::Path;
+    use axum::routing::get;
+    use highwater_access::Access;
+    use highwater_control::kind::Kinds;
+
+    use super::*;
+
+    /// Returns a visit whose API answers `/SECONDS` after that time.
+    async fn visit_to_slow_server() -> Visit {
+        let answer = async |Path(seconds): Path<u64>| {
+            tokio::time::sleep(Duration::from_secs(seconds)).await;
+            "true"
+        };
+        let api = Router::new().route("/{seconds}", get(answer));
+        let session = Session::of_everybody(&Arc::new(Access::open())).unwrap();
+        let authenticate: crate::Authenticate =
+            Box::new(move |_| Box::pin(std::future::ready(Ok(session.clone()))));
+        let console = Console::new(api, authenticate, &Kinds::default(), false).unwrap();
+        Visit::from_request(Request::default(), &Arc::new(console)).await.unwrap()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_report_fails_before_the_browser_gives_up() {
+        let visit = visit_to_slow_server().await;
+        assert_eq!(visit.fetch_report("/7").await.ok(), Some(true));
+
+        let failure = visit.fetch_report::<bool>("/9").await.unwrap_err();
+        assert_eq!(failure.code(), Some(NOT_DONE));
     }
 }

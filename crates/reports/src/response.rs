@@ -1,10 +1,15 @@
 //! The parts that the responses of several routes share.
 
+use std::time::Duration;
+
 use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use highwater_api::build;
 use highwater_api::problem::ErrorResponse;
+
+/// Maximum time for a report that reads the log. A repair depends on one, so a busy server must not exceed it.
+pub(crate) const REPORT_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Builds the JSON error response for a rejected HTTP request. The body has Kafka Connect's error
 /// fields, plus Highwater's error code, cause and remedy (rule U3).

@@ -41,7 +41,7 @@ pub(super) async fn show(Extension(paces): Extension<Arc<CopyPaces>>, visit: Vis
     let copies = status.destinations.iter().filter(|it| it.kind == "copy");
     let copies: Vec<_> = copies.map(|it| read_copy(&visit, it)).collect();
     let activity_path = own_path(&status.name, "/activity");
-    let (activity, copies) = join(visit.fetch(&activity_path), join_all(copies)).await;
+    let (activity, copies) = join(visit.fetch_report(&activity_path), join_all(copies)).await;
     let (activity, tables_failure) = match activity {
         Ok(activity) => (activity, None),
         Err(failure) => (SourceActivity::default(), Some(failure.error)),
@@ -87,7 +87,7 @@ async fn read_connectors(visit: &Visit, status: &PipelineStatus) -> Vec<Connecto
 }
 
 async fn read_copy<'a>(visit: &Visit, destination: &'a PartStatus) -> WatchedCopy<'a> {
-    match visit.fetch::<SinkTarget>(&own_path(&destination.part, "/target")).await {
+    match visit.fetch_report::<SinkTarget>(&own_path(&destination.part, "/target")).await {
         Ok(target) => {
             let is_own = |feed: &TargetFeed| feed.source.as_deref() == Some(visit.param("name"));
             let mut feed = target.feeds.into_iter().find(is_own).unwrap_or_default();

@@ -7,7 +7,6 @@ mod sizes;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -29,11 +28,8 @@ use serde::Deserialize as _;
 
 use self::counts::TrailCounts;
 use self::sizes::TableSizes;
-use crate::response::{connector_not_found, http_error};
+use crate::response::{REPORT_TIMEOUT, connector_not_found, http_error};
 use crate::row_history::descriptions;
-
-/// Maximum time for one answer. The console gives up after ten seconds.
-const TIMEOUT: Duration = Duration::from_secs(8);
 
 struct Activities {
     cluster: Cluster,
@@ -61,7 +57,7 @@ async fn activity(
     Path(name): Path<String>,
 ) -> Result<Json<SourceActivity>, Response> {
     let source = activities.worker.summary(&name).ok_or_else(|| connector_not_found(&name))?;
-    within(TIMEOUT, activities.report(&source)).await.map(Json).map_err(|error| {
+    within(REPORT_TIMEOUT, activities.report(&source)).await.map(Json).map_err(|error| {
         http_error(StatusCode::SERVICE_UNAVAILABLE, &error.code, &error.what, &error.remedy)
     })
 }

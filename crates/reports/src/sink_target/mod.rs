@@ -35,12 +35,9 @@ use highwater_worker::{ConnectorSummary, Feed, SinkInputs, Worker};
 use self::place::SinkKind;
 use crate::detailed_status::DetailedStatus;
 use crate::overview::audit::table_audits;
-use crate::response::{connector_not_found, http_error};
+use crate::response::{REPORT_TIMEOUT, connector_not_found, http_error};
 use backlog::Backlog;
 use progress::Replication;
-
-/// Maximum time for one answer. The console gives up after ten seconds.
-const TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Time after the last request for which a sink's backlog stays indexed.
 const BACKLOG_CACHE_TIME: Duration = Duration::from_mins(1);
@@ -77,7 +74,7 @@ async fn target(
     Path(name): Path<String>,
 ) -> Response {
     let Some(sink) = targets.worker.summary(&name) else { return connector_not_found(&name) };
-    match tokio::time::timeout(TIMEOUT, targets.report(&sink, &session)).await {
+    match tokio::time::timeout(REPORT_TIMEOUT, targets.report(&sink, &session)).await {
         Ok(Ok(Some(report))) => Json(report).into_response(),
         Ok(Ok(None)) => {
             let what = format!("connector {name} is a source, so it has no target");
@@ -91,7 +88,7 @@ async fn target(
             http_error(status, code, &what, &remedy)
         }
         Err(_) => {
-            let what = format!("the log did not answer within {} s", TIMEOUT.as_secs());
+            let what = format!("the log did not answer within {} s", REPORT_TIMEOUT.as_secs());
             let remedy = "retry; highwater doctor checks the log";
             http_error(StatusCode::SERVICE_UNAVAILABLE, "REQUEST_NOT_DONE", &what, remedy)
         }
