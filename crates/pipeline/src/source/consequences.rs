@@ -8,6 +8,8 @@ use highwater_api::topics::{DescribedTable, SourceTables};
 use highwater_cdc::decode::internal::JournalField;
 use highwater_cdc::filter::Patterns;
 use highwater_connector::{name_parts, patterns};
+use highwater_control::error::CommandError;
+use highwater_control::internal::if_found;
 use highwater_control::server::{Server, fetch, own_path};
 use highwater_control::text::safe;
 use highwater_database::Engine;
@@ -211,23 +213,37 @@ pub(crate) async fn offer_clearing(
     sinks: &[&str],
     hidden: &[String],
 ) {
-    let described = fetch::<SourceTables>(api, &own_path(source, "/tables")).await;
-    let tables = described.ok().and_then(|described| described.tables).unwrap_or_default();
     let Ok(excluded) = Patterns::new(hidden, false) else { return };
 
     for sink in sinks {
-        let Ok(target) = fetch::<SinkTarget>(api, &own_path(sink, "/target")).await else {
-            continue;
-        };
-        let statements = clearing_statements(&target, source, &tables, &excluded);
-        if !statements.is_empty() {
-            api.operator().note(&format!(
+        // A connector that does not exist yet has no old values, and an older server has no such reports.
+        match if_found(read_clearing_statements(api, source, sink, &excluded).await) {
+            Ok(Some(statements)) if !statements.is_empty() => api.operator().note(&format!(
                 "To clear the old values, run in the target of {} when it has caught up: {}",
                 safe(sink),
                 safe(Vec::from_iter(statements).join(" "))
-            ));
+            )),
+            Ok(_) => {}
+            Err(error) => api.operator().warn(&format!(
+                "the target of {} may keep old values of {}, and its tables cannot be listed: {}. \
+                 Look for those values when it has caught up",
+                safe(sink),
+                names(hidden),
+                safe(&error.what)
+            )),
         }
     }
+}
+
+async fn read_clearing_statements(
+    api: &dyn Server,
+    source: &str,
+    sink: &str,
+    excluded: &Patterns,
+) -> Result<BTreeSet<String>, CommandError> {
+    let described: SourceTables = fetch(api, &own_path(source, "/tables")).await?;
+    let target: SinkTarget = fetch(api, &own_path(sink, "/target")).await?;
+    Ok(clearing_statements(&target, source, &described.tables.unwrap_or_default(), excluded))
 }
 
 /// Reports the columns that stay hidden although a request omits or misspells them.
@@ -257,7 +273,46 @@ fn report_kept_exclusions(
 
 #[cfg(test)]
 mod tests {
+    use async_trait::async_trait;
+    use highwater_control::operator::Operator;
+    use highwater_control::server::refusal;
+    use http::{Method, StatusCode};
+
     use super::*;
+    use crate::model::Notes;
+
+    /// A server that answers every request with one status.
+    struct Failing(StatusCode, Notes);
+
+    #[async_trait(?Send)]
+    impl Server for Failing {
+        fn url(&self) -> &str {
+            "http://server.invalid"
+        }
+
+        fn operator(&self) -> &dyn Operator {
+            &self.1
+        }
+
+        async fn send(&self, _: Method, _: &str, _: Option<&Value>) -> Result<Value, CommandError> {
+            Err(refusal(self.0, &Value::Null, "the log is busy"))
+        }
+    }
+
+    async fn notes_after(status: StatusCode) -> Vec<String> {
+        let server = Failing(status, Notes::default());
+        offer_clearing(&server, "shop", &["shop-copy"], &["public.users.pin".to_owned()]).await;
+        server.1.take()
+    }
+
+    #[tokio::test]
+    async fn old_values_are_reported_if_their_statements_cannot_be_built() {
+        let notes = notes_after(StatusCode::SERVICE_UNAVAILABLE).await.concat();
+        assert!(notes.contains("shop-copy may keep old values of public.users.pin"), "{notes}");
+        assert!(notes.contains("the log is busy"), "{notes}");
+
+        assert_eq!(notes_after(StatusCode::NOT_FOUND).await, [""; 0]);
+    }
 
     fn config(settings: &str) -> Value {
         settings.split(' ').filter_map(|pair| pair.split_once('=')).collect()
