@@ -25,11 +25,8 @@ if [ -n "$built" ]; then
     dist=${output:-$built/dist}
     binary=$built/highwater
     compress=(gzip -1n)
-    # Only the release build links zlib statically.
-    allowed+='|libz\.so'
 elif [ -z "${NO_BUILD:-}" ]; then
-    # zlib from source into the binary: libz-sys reads this.
-    HIGHWATER_COMMIT=$(git rev-parse --short HEAD 2>/dev/null || echo unknown) LIBZ_SYS_STATIC=1 \
+    HIGHWATER_COMMIT=$(git rev-parse --short HEAD 2>/dev/null || echo unknown) \
         cargo build --release --locked -p highwater
 fi
 
