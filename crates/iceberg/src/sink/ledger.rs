@@ -172,6 +172,13 @@ impl LedgerEntry {
         self.kept.is_some() && self.defects.is_empty()
     }
 
+    /// Returns true if the table has `defect`, and the sink may read it again without an operator's decision.
+    pub(super) fn awaits_read_for(&self, defect: Defect) -> bool {
+        self.defects.contains_key(&defect)
+            && !self.defects.contains_key(&Defect::ChangedOutside)
+            && !self.is_removed
+    }
+
     pub(super) fn note(&mut self, defect: Defect, offset: i64) {
         let last = self.defects.entry(defect).or_insert(offset);
         *last = offset.max(*last);
@@ -210,6 +217,17 @@ mod tests {
             CopyEvent::PositionChanged => ledger.begin_pass(),
         }
         false
+    }
+
+    #[test]
+    fn a_table_that_another_writer_has_changed_awaits_no_read() {
+        let mut entry = LedgerEntry::default();
+        entry.note(Defect::Cascade, 7);
+        assert!(entry.awaits_read_for(Defect::Cascade));
+        assert!(!entry.awaits_read_for(Defect::Unfilled));
+
+        entry.note(Defect::ChangedOutside, 8);
+        assert!(!entry.awaits_read_for(Defect::Cascade));
     }
 
     #[test]

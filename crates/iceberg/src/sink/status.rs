@@ -92,10 +92,10 @@ fn counters(lake: &Lake) -> Vec<Fact> {
     all.map(|(name, count)| (name, count.to_string())).collect()
 }
 
-/// Lists, as JSON, the tables in which a cascade could not be repeated exactly.
+/// Lists, as JSON, the tables that await a read because a cascade could not be repeated exactly.
 fn pending_cascades(lake: &Lake) -> Option<String> {
     let tables = lake.state.ledger.tables.iter();
-    let pending = tables.filter(|(_, entry)| entry.defects.contains_key(&Defect::Cascade));
+    let pending = tables.filter(|(_, entry)| entry.awaits_read_for(Defect::Cascade));
     let names: Vec<_> = pending.map(|(name, _)| name).collect();
     (!names.is_empty()).then(|| json!(names).to_string())
 }

@@ -205,11 +205,8 @@ impl Applier {
     /// a skipped record or another writer's change, need an operator's decision.
     fn due_repairs(&self) -> Vec<String> {
         let due = self.lake.tables().filter(|(source, mirror, entry)| {
-            let has = |defect| entry.defects.contains_key(&defect);
-            (has(Defect::Unfilled) || has(Defect::Cascade))
-                && !(has(Defect::ChangedOutside)
-                    || entry.is_removed
-                    || mirror.checkpoint.is_history)
+            (entry.awaits_read_for(Defect::Unfilled) || entry.awaits_read_for(Defect::Cascade))
+                && !mirror.checkpoint.is_history
                 && entry.snapshot_from.or(mirror.checkpoint.doubt).is_none()
                 && !mirror.is_departed
                 && self.next_repair(source).is_some()
