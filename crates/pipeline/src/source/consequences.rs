@@ -1,6 +1,7 @@
 //! Reports the data that a changed source reveals, hides or stops updating, and the affected destinations (rule U8).
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use highwater_api::overview::StepKind;
 use highwater_api::target::SinkTarget;
@@ -8,7 +9,7 @@ use highwater_api::topics::{DescribedTable, SourceTables};
 use highwater_cdc::decode::internal::JournalField;
 use highwater_cdc::filter::Patterns;
 use highwater_connector::{name_parts, patterns};
-use highwater_control::error::CommandError;
+use highwater_control::error::{CommandError, within};
 use highwater_control::internal::if_found;
 use highwater_control::server::{Server, fetch, own_path};
 use highwater_control::text::safe;
@@ -22,6 +23,9 @@ use super::sharing::{destinations, readers};
 const INCLUDED_COLUMNS: &str = "column.include.list";
 const MASK: &str = "column.mask.";
 const TRUNCATION: &str = "column.truncate.to.";
+
+/// Maximum time for the advice about one target. A new exclusion waits for it.
+const CLEARING_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The lists of tables, schemas and databases that a source leaves out.
 const EXCLUDED_TABLES: [&str; 5] = [
@@ -217,7 +221,8 @@ pub(crate) async fn offer_clearing(
 
     for sink in sinks {
         // A connector that does not exist yet has no old values, and an older server has no such reports.
-        match if_found(read_clearing_statements(api, source, sink, &excluded).await) {
+        let reading = read_clearing_statements(api, source, sink, &excluded);
+        match if_found(within(CLEARING_TIMEOUT, reading).await) {
             Ok(Some(statements)) if !statements.is_empty() => api.operator().note(&format!(
                 "To clear the old values, run in the target of {} when it has caught up: {}",
                 safe(sink),
@@ -225,7 +230,7 @@ pub(crate) async fn offer_clearing(
             )),
             Ok(_) => {}
             Err(error) => api.operator().warn(&format!(
-                "the target of {} may keep old values of {}, and its tables cannot be listed: {}. \
+                "the target of {} may keep old values of {}, which could not be checked: {}. \
                  Look for those values when it has caught up",
                 safe(sink),
                 names(hidden),
