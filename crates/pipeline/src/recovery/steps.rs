@@ -19,7 +19,7 @@ use crate::model::record::digest_of;
 use crate::observe::removal::TRAIL_END;
 use crate::source::ADOPT;
 use crate::verify::pipeline::verify;
-use crate::waiting::catch_up::{Reached, barrier, sink_offset};
+use crate::waiting::catch_up::{Reached, barrier, sink_offset, through_outage};
 use crate::waiting::{POLL_INTERVAL, halted};
 
 const FROM_SNAPSHOT: &str = "snapshot";
@@ -119,7 +119,8 @@ async fn snapshot_reason(
 
 /// Returns a digest of the version of each table that a source has described.
 pub(super) async fn digest_table_versions(api: &dyn Server, name: &str) -> Result<String> {
-    let described: SourceTables = fetch(api, &own_path(name, "/tables")).await?;
+    let path = own_path(name, "/tables");
+    let described: SourceTables = through_outage(async || fetch(api, &path).await).await?;
     let tables = described.tables.into_iter().flatten();
     Ok(digest_of(&tables.map(|it| json!([it.table, it.version])).collect()))
 }

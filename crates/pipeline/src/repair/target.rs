@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 
 use highwater_api::target::{SinkTarget, TableState};
 use highwater_control::endpoint::STATEMENT_TIMEOUT;
-use highwater_control::error::CommandError;
+use highwater_control::error::{CommandError, Exit};
 use highwater_control::internal::Client;
 use highwater_control::server::{fetch, own_path};
 use highwater_verify::{Database, TableName, TableReport};
 
 use crate::audit::{AuditServer, Observation, scope};
+use crate::waiting::catch_up::through_outage;
 
 /// The facts about the copies that differ. Each set has names in the target.
 #[derive(Default)]
@@ -35,9 +36,9 @@ impl TargetHazards {
         different: &[&TableReport],
     ) -> Result<Self, CommandError> {
         let sink = observation.pipeline.names().sink;
-        let report: SinkTarget = fetch(server.api(), &own_path(sink, "/target")).await?;
-        let tables = report.feeds.into_iter().flat_map(|feed| feed.tables);
-        let stale = tables.filter(|it| it.state == TableState::Stale).map(|it| it.table).collect();
+        let path = own_path(sink, "/target");
+        let stale =
+            through_outage(async || stale_tables(fetch(server.api(), &path).await?)).await?;
         let mut hazards = Self { stale, ..Self::default() };
 
         // A Kafka destination reports its kept rows only in its status.
@@ -72,5 +73,36 @@ impl TargetHazards {
             }
         }
         Ok(hazards)
+    }
+}
+
+/// Fails if the server could not read the sink's progress, because it then reports no table as stale.
+fn stale_tables(report: SinkTarget) -> Result<BTreeSet<String>, CommandError> {
+    if let Some(error) = report.feeds.iter().find_map(|feed| feed.error.as_ref()) {
+        let details = error.details();
+        let failure = CommandError::unchanged(Exit::Unreachable, &details.code, details.what);
+        return Err(failure.remedy(details.remedy.unwrap_or_default()));
+    }
+
+    let tables = report.feeds.into_iter().flat_map(|feed| feed.tables);
+    Ok(tables.filter(|it| it.state == TableState::Stale).map(|it| it.table).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_api::build;
+    use highwater_api::problem::ErrorObject;
+    use highwater_api::target::TargetFeed;
+
+    use super::*;
+
+    #[test]
+    fn a_report_without_progress_does_not_prove_that_no_table_is_stale() {
+        let report = |error| build!(SinkTarget { feeds: vec![build!(TargetFeed { error })] });
+        assert_eq!(stale_tables(report(None)).unwrap(), BTreeSet::new());
+
+        let cause = CommandError::new(Exit::Failed, "KAFKA_UNREACHABLE", "the log is busy");
+        let error = stale_tables(report(Some(ErrorObject::of(cause)))).unwrap_err();
+        assert_eq!((error.exit, error.code.as_str()), (Exit::Unreachable, "KAFKA_UNREACHABLE"));
     }
 }

@@ -37,6 +37,7 @@ use serde_json::Value;
 use self::stops::{TableStops, table_stops};
 use crate::membership::{between, writes_to};
 use crate::source::plan::table_lists;
+use crate::waiting::catch_up::through_outage;
 use crate::waiting::wait_for_pipeline;
 
 pub use stored::{Findings, SourceFeed, StoredPipeline};
@@ -234,7 +235,8 @@ pub(crate) async fn ignore_hidden_columns(
     tables: &[Listed],
     options: &mut CopyOptions,
 ) -> Result<(), CommandError> {
-    let described: topics::SourceTables = fetch(api, &own_path(source, "/tables")).await?;
+    let path = own_path(source, "/tables");
+    let described: topics::SourceTables = through_outage(async || fetch(api, &path).await).await?;
     for entry in described.tables.iter().flatten() {
         let hidden = &entry.hidden_columns;
         let is_entry = |table: &&Listed| entry.table == qualified(&table.name);
