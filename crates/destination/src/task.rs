@@ -27,7 +27,7 @@ use crate::rebuild::{ReadRequester, Rebuilds};
 use crate::selection::{DirectSelection, NarrowedContext, Narrower, Omission, Selector};
 use crate::sequencer::Sequencer;
 use crate::writer::Writer;
-use crate::{Claim, Entry, Reader, Reporter, Result, Round, Store};
+use crate::{Claim, CommitPolicy, Entry, Reader, Reporter, Result, Round, Store};
 
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -261,11 +261,16 @@ impl<S: Store> SinkTask for ApplyTask<S> {
 
     fn begin(&self, partition: &TopicPartition) -> Begin {
         let state = if self.store.trusts_group() { None } else { self.state(partition) };
-        // `Complete` means that there is no checkpoint. With one, `Earliest` keeps the rewind of `open`.
-        match state.map(PartitionState::begin) {
-            None | Some(Begin::Complete) if self.begins_now => Begin::Now,
-            begin => begin.unwrap_or(Begin::Earliest),
+        let needed = state.map(PartitionState::begin);
+
+        // A copy without a checkpoint needs every table's rows, unless the user wants only new changes.
+        let has_no_checkpoint = matches!(needed, None | Some(Begin::Complete));
+        if has_no_checkpoint && self.begins_now {
+            return Begin::Now;
         }
+
+        // With a checkpoint, this is `Earliest`, which keeps the position to which `open` has rewound.
+        needed.unwrap_or(Begin::Earliest)
     }
 
     /// Ends a source transaction whose last record the worker has withheld, so that it can commit.
@@ -323,10 +328,12 @@ impl<S: Store> SinkTask for ApplyTask<S> {
         if !run.has_backlog {
             entries.extend(run.sequencer.release_delete());
         }
+        // The checkpoints also move past offsets without a record for this sink, such as transaction markers.
         entries.extend(run.sequencer.pass_offsets(accepted));
         run.queue.push(entries, None);
 
         let progress = run.progress.borrow();
+        // Only a task that reads a single partition, the trail, has rebuilds.
         if let Some((trail, offset)) = accepted.iter().next() {
             run.rebuilds.note_offsets(*offset, progress.committed.get(trail).copied().unwrap_or(0));
         }
@@ -361,7 +368,8 @@ impl<S: Store> SinkTask for ApplyTask<S> {
 
     async fn drain(&mut self, _partitions: &[TopicPartition]) {
         let Some(run) = &mut self.run else { return };
-        if !self.store.policy().holds_locks() {
+        // Under the other policy, each batch commits without being asked.
+        if matches!(self.store.policy(), CommitPolicy::Interval(_)) {
             run.queue.send(Message::Drain);
         }
         let queued = run.queue.sent;

@@ -1,8 +1,14 @@
 //! Applies a selection to the records of a task's trail.
 //!
-//! A selection has *lists* of tables and columns, and shaping *rules*: conditions and masks. A
-//! *shape* is the rules bound to one version of a table. A version is *unbound* if the rules do not
-//! suit it. A destination either keeps a *copy* of each table, or receives *events*.
+//! A selection has *lists* of tables and columns, and shaping *rules*: conditions and masks. Under
+//! `new: hold`, it also leaves out a new table until somebody has *reviewed* it. A destination either
+//! keeps a *copy* of each table, or receives *events*.
+//!
+//! A [`TableDecision`] is the selection's verdict on one version of a table. Its `shape` has three states:
+//!
+//! - `None`: no rule applies to the table, and only the lists can remove columns.
+//! - `Some(Ok(_))`, from `bound_shape`: the rules, bound to this version's columns.
+//! - `Some(Err(_))`, tested by `is_unbound`: the rules do not suit this version, so the table stops.
 //!
 //! Each record takes two steps:
 //!
@@ -10,6 +16,8 @@
 //!    receives the record, and removes its hidden values.
 //! 2. [`Narrower::queued`] updates the table's *omission*, which records what the copy lacks. A
 //!    copy is *misshaped* if it has rows from other rules, or has lost a change.
+//!
+//! Each transition of an [`Omission`] returns the new one, or `None` if the old one still holds.
 //!
 //! A destination of events has no omissions. It receives a gap record in place of a lost change.
 
@@ -378,6 +386,7 @@ impl Narrower {
             return Ok(Narrowed::whole(true));
         };
         let Some(decision) = self.decision(&event, table, change.as_ref()).await? else {
+            // Nothing describes the table, so its name alone decides.
             return Ok(Narrowed::whole(self.selector.lock().selects(table, &[])));
         };
 
@@ -409,6 +418,7 @@ impl Narrower {
         record: &LogRecord,
         event: &ChangeEvent<'_>,
     ) -> Narrowed {
+        // `decision.is_selected` is not enough, because a later rename may have excluded the table.
         let mut narrowed = Narrowed::whole(self.selector.lock().admits(decision));
         if let Some(reason) = self.unreported_wait(decision, record, event) {
             narrowed.admission = Admission::Failed(Box::new(reason));

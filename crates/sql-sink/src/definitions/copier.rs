@@ -603,7 +603,7 @@ impl Copier {
                 if entry.replaceable_name().is_some_and(|name| preexisting.contains(&name)) {
                     script.omissions.push(entry.kept_in_target());
                 } else {
-                    script.after.extend(entry.repeated());
+                    script.after.extend(entry.create_or_update());
                 }
             }
 

@@ -99,7 +99,7 @@ impl DumpEntry {
     }
 
     /// Returns the statements that create the object, or update it if it exists.
-    pub(super) fn repeated(&self) -> Vec<DdlChange> {
+    pub(super) fn create_or_update(&self) -> Vec<DdlChange> {
         let with = |text: String| DdlChange { text, ..self.change() };
         match self.kind.as_str() {
             "TABLE" if self.sql.starts_with("CREATE UNLOGGED ") => vec![self.change()],

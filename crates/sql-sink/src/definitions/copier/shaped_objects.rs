@@ -125,7 +125,8 @@ impl ShapedObjects {
         left_out.extend(revealing);
 
         // A materialized view would keep the values that a later rule hides. An adapted view differs from
-        // the source's, so every pass would replace it.
+        // the source's, so every pass would replace it. A `Linking` object, such as a trigger, can act on
+        // the sink's writes.
         let postponed = self.with_users(&candidates, |entry| {
             entry.kind == MATERIALIZED_VIEW
                 || self.is_adapted_view(entry, gaps)
@@ -178,7 +179,8 @@ impl ShapedObjects {
             }
         }
 
-        // Without a trigger, the function may belong to a table that the copy lacks.
+        // Without a trigger, the function may belong to a table that the copy lacks. Its columns are
+        // then unknown, so any constant may be a hidden value.
         !has_kept_trigger && gaps.has_constant(&function.sql)
     }
 
@@ -365,9 +367,9 @@ impl Copier {
                 if entry.replaceable_name().is_some_and(|name| preexisting.contains(&name)) {
                     script.omissions.push(entry.kept_in_target());
                 } else {
-                    let repeated = entry.repeated().into_iter();
+                    let statements = entry.create_or_update().into_iter();
                     changes.extend(
-                        repeated.map(|it| DdlChange { text: gaps.adapted(&it.text), ..it }),
+                        statements.map(|it| DdlChange { text: gaps.adapted(&it.text), ..it }),
                     );
                 }
             }
@@ -449,18 +451,18 @@ impl Copier {
         }
 
         let views = ShapedViews::read(session, &mut self.source_session().await?, &state).await?;
-        preexisting.extend(views.kept_names());
+        preexisting.extend(views.operator_view_names());
         let script = self.plan_objects(objects, &copies, others, &preexisting).await?;
 
         let planned = entries_of(objects, script.after.iter().chain(&script.at_cutover));
-        runner.create_all(views.outdated(&planned)).await?;
+        runner.create_all(views.drops_of_outdated(&planned)).await?;
 
         // The caller creates these afterwards. Recording them first keeps them Highwater's in a crash.
         let due = match stage {
             Stage::Cutover => planned,
             Stage::CaughtUp => entries_of(objects, script.after.iter()),
         };
-        shaped_views::record(runner, session, views.own_keys(&due)).await?;
+        shaped_views::forget_absent_and_record(runner, session, views.keys_to_record(&due)).await?;
         Ok(script)
     }
 
@@ -475,7 +477,7 @@ impl Copier {
             return Ok(());
         }
         if self.settings.engine() == Engine::Postgres {
-            return shaped_views::record(runner, session, Vec::new()).await;
+            return shaped_views::forget_absent_and_record(runner, session, Vec::new()).await;
         }
 
         let present = CatalogSession::Separate(session).others().await?;

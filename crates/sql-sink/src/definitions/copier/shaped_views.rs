@@ -7,9 +7,10 @@
 //! A pass takes these steps:
 //!
 //! 1. [`ShapedViews::read`] the views of both databases.
-//! 2. Plan the objects, without the operator's [`ShapedViews::kept_names`].
-//! 3. Drop the [`ShapedViews::outdated`] copies.
-//! 4. [`record`] the [`ShapedViews::own_keys`] of the objects that are due, and then create those.
+//! 2. Plan the objects, without the [`ShapedViews::operator_view_names`].
+//! 3. Run the [`ShapedViews::drops_of_outdated`] copies.
+//! 4. Pass the [`ShapedViews::keys_to_record`] of the objects that are due to [`forget_absent_and_record`],
+//!    and then create those objects.
 
 use std::collections::BTreeSet;
 
@@ -97,13 +98,13 @@ impl ShapedViews {
     }
 
     /// Yields `SCHEMA.NAME` of each view that must not be replaced. A materialized view never is.
-    pub(super) fn kept_names(&self) -> impl Iterator<Item = String> {
+    pub(super) fn operator_view_names(&self) -> impl Iterator<Item = String> {
         self.kept().filter_map(|view| view.key.strip_prefix(VIEW)).map(str::to_owned)
     }
 
     /// Returns the statements that drop the copies which are not `planned` or differ from the source's, and
     /// the copies that read those. `CREATE OR REPLACE` could not remove a column.
-    pub(super) fn outdated(&self, planned: &[&DumpEntry]) -> Vec<DdlChange> {
+    pub(super) fn drops_of_outdated(&self, planned: &[&DumpEntry]) -> Vec<DdlChange> {
         let planned: BTreeSet<_> = planned.iter().map(|entry| entry.key()).collect();
         let mut candidates = Vec::new();
         let mut outdated = BTreeSet::new();
@@ -121,7 +122,7 @@ impl ShapedViews {
     }
 
     /// Returns the keys to record before the `due` entries are created.
-    pub(super) fn own_keys(&self, due: &[&DumpEntry]) -> Vec<String> {
+    pub(super) fn keys_to_record(&self, due: &[&DumpEntry]) -> Vec<String> {
         let kept: BTreeSet<_> = self.kept().map(|view| &view.key).collect();
         let keys = due.iter().filter(|entry| entry.can_block_changes()).map(|entry| entry.key());
         keys.filter(|key| !kept.contains(key)).collect()
@@ -129,7 +130,7 @@ impl ShapedViews {
 }
 
 /// Forgets the views that the target lacks, which frees their names for the operator. Then records `keys`.
-pub(super) async fn record(
+pub(super) async fn forget_absent_and_record(
     runner: &mut DdlRunner<'_>,
     target: &mut ReadOnlySession,
     keys: Vec<String>,
@@ -185,10 +186,11 @@ mod tests {
 
         let planned = ["copied", "own", "equal"].map(entry);
         let planned = planned.each_ref();
-        let dropped: Vec<_> = views.outdated(&planned).into_iter().map(|it| it.name).collect();
+        let dropped: Vec<_> =
+            views.drops_of_outdated(&planned).into_iter().map(|it| it.name).collect();
 
         assert_eq!(dropped, ["copied"]);
-        assert_eq!(views.kept_names().collect::<Vec<_>>(), ["public.own"]);
-        assert_eq!(views.own_keys(&planned), ["VIEW public.copied", "VIEW public.equal"]);
+        assert_eq!(views.operator_view_names().collect::<Vec<_>>(), ["public.own"]);
+        assert_eq!(views.keys_to_record(&planned), ["VIEW public.copied", "VIEW public.equal"]);
     }
 }
