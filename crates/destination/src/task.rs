@@ -261,15 +261,14 @@ impl<S: Store> SinkTask for ApplyTask<S> {
 
     fn begin(&self, partition: &TopicPartition) -> Begin {
         let state = if self.store.trusts_group() { None } else { self.state(partition) };
+        // Without a checkpoint, the state needs `Complete`: every table's rows. With one, it needs
+        // `Earliest`, which keeps the position to which `open` has rewound.
         let needed = state.map(PartitionState::begin);
 
-        // A copy without a checkpoint needs every table's rows, unless the user wants only new changes.
-        let has_no_checkpoint = matches!(needed, None | Some(Begin::Complete));
-        if has_no_checkpoint && self.begins_now {
+        // A destination of events needs no earlier rows.
+        if self.begins_now && matches!(needed, None | Some(Begin::Complete)) {
             return Begin::Now;
         }
-
-        // With a checkpoint, this is `Earliest`, which keeps the position to which `open` has rewound.
         needed.unwrap_or(Begin::Earliest)
     }
 
@@ -368,7 +367,7 @@ impl<S: Store> SinkTask for ApplyTask<S> {
 
     async fn drain(&mut self, _partitions: &[TopicPartition]) {
         let Some(run) = &mut self.run else { return };
-        // Under the other policy, each batch commits without being asked.
+        // Under `EachBatch`, a complete source transaction commits without being asked.
         if matches!(self.store.policy(), CommitPolicy::Interval(_)) {
             run.queue.send(Message::Drain);
         }

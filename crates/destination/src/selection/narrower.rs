@@ -6,7 +6,7 @@
 //!
 //! A [`TableDecision`] is the selection's verdict on one version of a table. Its `shape` has three states:
 //!
-//! - `None`: no rule applies to the table, and only the lists can remove columns.
+//! - `None`: the table is not selected, or has no rule. Only the lists can remove its columns.
 //! - `Some(Ok(_))`, from `bound_shape`: the rules, bound to this version's columns.
 //! - `Some(Err(_))`, tested by `is_unbound`: the rules do not suit this version, so the table stops.
 //!
@@ -17,7 +17,11 @@
 //! 2. [`Narrower::queued`] updates the table's *omission*, which records what the copy lacks. A
 //!    copy is *misshaped* if it has rows from other rules, or has lost a change.
 //!
-//! Each transition of an [`Omission`] returns the new one, or `None` if the old one still holds.
+//! Each transition of an [`Omission`] returns the new one, or `None` if the old one still holds. A
+//! snapshot's end mark clears what the copy lacked, unless something was lost while that snapshot ran.
+//!
+//! A table's stop is kept in three places. Its omission has `is_stopped`, which withholds its rows, also
+//! after a restart. `stops` has the error for the status, and `rebuilds` offers the operator a new read.
 //!
 //! A destination of events has no omissions. It receives a gap record in place of a lost change.
 
@@ -114,7 +118,7 @@ pub(crate) struct Narrower {
     reporter: Reporter,
     schema_topic: String,
     /// False if the sink selects everything, and only has omissions left from an earlier selection.
-    has_lists: bool,
+    has_selection: bool,
     /// Whether a column list or a shaping rule exists.
     hides_values: bool,
     generation: Option<Generation>,
@@ -191,10 +195,12 @@ impl Narrower {
             return Err(config_error(what, format!("set {}", shape::MASK_KEY)));
         }
 
-        let has_lists = !selection.is_empty();
+        let has_selection = !selection.is_empty();
         let trail = match partitions {
-            [trail] if has_lists || !omissions.is_empty() => trail,
-            _ if has_lists => return Err(needs_trail_error("the sink reads several partitions")),
+            [trail] if has_selection || !omissions.is_empty() => trail,
+            _ if has_selection => {
+                return Err(needs_trail_error("the sink reads several partitions"));
+            }
             _ => return Ok(None),
         };
         let mut narrower = Self {
@@ -202,7 +208,7 @@ impl Narrower {
             context: Arc::clone(context),
             reporter: reporter.clone(),
             schema_topic: schema_topic(&trail.topic),
-            has_lists,
+            has_selection,
             hides_values: selection.lists_columns() || selection.is_shaped,
             generation: None,
             omissions,
@@ -286,7 +292,7 @@ impl Narrower {
         match (find(version), change) {
             (Some(cached), _) => Ok(Some(cached)),
             (None, Some(change)) => Ok(Some(self.selector.lock().announce(change))),
-            (None, None) if has_rows && self.has_lists => {
+            (None, None) if has_rows && self.has_selection => {
                 let what =
                     format!("topic {} does not describe a version of {table}", self.schema_topic);
                 Err(self.reporter.errors.interrupted(what))
@@ -321,6 +327,8 @@ impl Narrower {
     }
 
     /// Stores the decision about a record, if [`Self::narrow_from_cache`] can repeat it for similar ones.
+    /// That is safe if only the table's version, the operation and the shape decide, because the cache
+    /// applies the shape to each row again.
     fn remember(
         &mut self,
         record: &SinkRecord,
@@ -360,14 +368,14 @@ impl Narrower {
             return Ok(Narrowed::whole(true));
         }
 
-        // Only an event of this trail can be narrowed, and with lists only one in the default format.
+        // Only an event of this trail can be narrowed, and with a selection only one in the default format.
         let event = ChangeEvent::decode(*offset, key.as_deref(), value.as_deref(), headers).ok();
         let event = event.filter(|it| {
-            it.server() == Some(&from.topic) && (has_default_format(record) || !self.has_lists)
+            it.server() == Some(&from.topic) && (has_default_format(record) || !self.has_selection)
         });
         let read = event.and_then(|event| Some((event.schema_change().ok()?, event)));
         let Some((change, event)) = read else {
-            return if self.has_lists {
+            return if self.has_selection {
                 Err(foreign_record_error(original))
             } else {
                 Ok(Narrowed::whole(true))
