@@ -30,6 +30,7 @@ class KeptBuild(unittest.TestCase):
         self.checkout = self.folder / "highwater/ci/checkout"
         self.env = {name: value for name, value in os.environ.items() if not name.startswith(("GIT_", "MAKE"))}
         self.env.update(XDG_CACHE_HOME=str(self.folder), GIT_CONFIG_GLOBAL=os.devnull, CARGO_TERM_COLOR="never")
+        self.env.pop("CI", None)
 
         self.clone = self.folder / "first"
         shutil.copytree(REPOSITORY / ".ci", self.clone / ".ci")
@@ -65,6 +66,10 @@ class KeptBuild(unittest.TestCase):
         self.git("clone", "--depth=1", self.clone.as_uri(), "../second")
         shutil.rmtree(self.clone)
         self.clone = self.folder / "second"
+        self.assertNotIn("Compiling", self.expect("one"))
+
+    def test_a_run_by_hand_prepares_the_build_of_ci(self):
+        self.env["CI"] = "true"
         self.assertNotIn("Compiling", self.expect("one"))
 
     def test_other_content_is_compiled_however_old_its_files_are(self):
