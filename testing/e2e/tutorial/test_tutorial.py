@@ -2,7 +2,9 @@
 
 # suite: part=docs static lint
 
+import subprocess
 import unittest
+from unittest import mock
 
 from testing.e2e.tutorial import tutorial
 
@@ -32,6 +34,22 @@ class Comparing(unittest.TestCase):
 
     def test_what_the_page_does_not_show_is_not_compared(self):
         self.assertFalse(tutorial.different(None, "noise\n"))
+
+
+class Waiting(unittest.TestCase):
+    """The time limit applies to each block."""
+
+    def timeouts_before_giving_up(self, *marks):
+        """The shell never ends, and has printed these numbers of marks at its timeouts."""
+        child, output = mock.Mock(), mock.Mock()
+        child.wait.side_effect = subprocess.TimeoutExpired("bash", 1)
+        output.read_bytes.side_effect = [tutorial.MARK.encode() * count for count in marks]
+        tutorial.wait_while_blocks_end(child, output)
+        return child.wait.call_count
+
+    def test_a_slow_page_runs_on_until_a_block_hangs(self):
+        self.assertEqual(self.timeouts_before_giving_up(0), 1)
+        self.assertEqual(self.timeouts_before_giving_up(3, 4, 9, 9), 4)
 
 
 if __name__ == "__main__":

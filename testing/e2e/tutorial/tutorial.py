@@ -30,7 +30,8 @@ GUIDE = "guide"
 TUTORIALS = {"files": DOCS / "connectors/files.md", "oracle": REPOSITORY / "internals/oracle-simulator.md"}
 BLOCK = re.compile(r"^```(sh|text)\n(.*?)^```$", re.M | re.S)
 MARK = "== end of block"
-SECONDS = 600
+# Only ends a block that hangs. The whole guide can take longer on a slow machine.
+BLOCK_SECONDS = 300
 
 
 def chapters():
@@ -97,18 +98,31 @@ def environment(folder, postgres_port, postgres_folder):
 
 def run(blocks, folder, environment):
     """What each block printed, and the exit code."""
-    child = subprocess.Popen(
-        ["bash", "-c", script(blocks)], cwd=folder, env=environment, encoding="utf-8",
-        stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, start_new_session=True,
-    )  # fmt: skip
-    try:
-        printed, _ = child.communicate(timeout=SECONDS)
-    except subprocess.TimeoutExpired:
-        os.killpg(child.pid, signal.SIGKILL)
-        printed, _ = child.communicate()
-    finally:
-        end_group(child.pid)
-    return printed.split(MARK + "\n"), child.returncode
+    with tempfile.NamedTemporaryFile(prefix="hw-tutorial-output-") as file:
+        output = Path(file.name)
+        child = subprocess.Popen(
+            ["bash", "-c", script(blocks)], cwd=folder, env=environment,
+            stdin=subprocess.DEVNULL, stdout=file, stderr=subprocess.STDOUT, start_new_session=True,
+        )  # fmt: skip
+        try:
+            wait_while_blocks_end(child, output)
+        finally:
+            end_group(child.pid)
+        code = child.wait()
+        return output.read_text("utf-8", errors="replace").split(MARK + "\n"), code
+
+
+def wait_while_blocks_end(child, output: Path) -> None:
+    """Returns when the shell has ended, or when no block has ended for BLOCK_SECONDS."""
+    ended = 0
+    while True:
+        try:
+            child.wait(BLOCK_SECONDS)
+            return
+        except subprocess.TimeoutExpired:
+            earlier, ended = ended, output.read_bytes().count(MARK.encode())
+            if ended == earlier:
+                return
 
 
 def end_group(group):
