@@ -1,6 +1,6 @@
 """Runs the cells, and shows that a damaged destination fails its cell."""
 
-# suite: part=matrix/selection only=.Selection. system timeout=3600 packages=pymssql==2.6.1
+# suite: part=matrix/selection only=.Selection. system alone timeout=3600 packages=pymssql==2.6.1
 # suite: part=matrix/postgres only=.test_postgres full alone env=HW_RELEASE=1 timeout=7200
 # suite: part=matrix/mariadb only=.test_mariadb full alone env=HW_RELEASE=1 timeout=7200
 # suite: part=matrix/mysql only=.test_mysql full alone env=HW_RELEASE=1 timeout=7200
@@ -25,6 +25,8 @@ from testing.e2e.matrix.sources import SOURCES
 
 # With the release build, this many pipelines fill two cores. Each needs about 1.3 GB of memory.
 JOBS = 6
+# The same for the debug build of the selection.
+SELECTION_JOBS = 3
 
 
 def assert_none_failed(results):
@@ -34,8 +36,8 @@ def assert_none_failed(results):
 
 class Selection(unittest.TestCase):
     def test_no_cell_fails_in_the_selection(self):
-        results = runner.run(ci_cells(), file=runner.RESULTS.with_stem("matrix-selection"))
-        assert_none_failed(results)
+        file = runner.RESULTS.with_stem("matrix-selection")
+        assert_none_failed(runner.run(ci_cells(), file=file, jobs=SELECTION_JOBS))
 
 
 class Cells(unittest.TestCase):
