@@ -30,7 +30,7 @@ GUIDE = "guide"
 TUTORIALS = {"files": DOCS / "connectors/files.md", "oracle": REPOSITORY / "internals/oracle-simulator.md"}
 BLOCK = re.compile(r"^```(sh|text)\n(.*?)^```$", re.M | re.S)
 MARK = "== end of block"
-# Only ends a block that hangs. The whole guide can take longer on a slow machine.
+# Only ends a block that hangs, after one to two such periods. The whole guide can take longer on a slow machine.
 BLOCK_SECONDS = 300
 
 
@@ -122,6 +122,7 @@ def wait_while_blocks_end(child, output: Path) -> None:
         except subprocess.TimeoutExpired:
             earlier, ended = ended, output.read_bytes().count(MARK.encode())
             if ended == earlier:
+                print(f"Killed, because no block has ended for {BLOCK_SECONDS} s.")
                 return
 
 
