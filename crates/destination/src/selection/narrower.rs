@@ -54,8 +54,8 @@ use super::{
 };
 use crate::{Reporter, Result};
 
-/// The most warnings that the status shows.
-const MAX_WARNINGS: usize = 10;
+/// The most warnings that the status shows of each group: tables, unmatched rules and outdated names.
+const MAX_GROUP_WARNINGS: usize = 10;
 
 /// The selection's decision to write a record, or the reason why it does not.
 enum Admission {
@@ -338,6 +338,7 @@ impl Narrower {
     ) {
         let is_selected = match narrowed.admission {
             Admission::Written | Admission::Filtered => true,
+            // If the table waits for a review, an earlier record has already reported the gap.
             Admission::Unselected => false,
             Admission::Stopped | Admission::Failed(_) => return,
         };
@@ -345,6 +346,7 @@ impl Narrower {
         let is_edited = narrowed.record.is_some() && decision.shape.is_none();
         // Each row of a journal can belong to another field.
         let is_journal = event.qualified_table() == Some(JournalField::TABLE);
+        // A `when` can give another answer for each row.
         let is_compared = self.events.as_ref().is_some_and(EventSelection::compares_values);
         if is_edited || is_journal || is_compared || !is_cacheable(record) {
             return;
@@ -419,7 +421,6 @@ impl Narrower {
     }
 
     /// Decides whether the sink receives a record, before the table's shape is applied to its rows.
-    /// The first reason against the record determines the result.
     fn admit(
         &mut self,
         decision: &TableDecision,
@@ -428,6 +429,7 @@ impl Narrower {
     ) -> Narrowed {
         // `decision.is_selected` is not enough, because a later rename may have excluded the table.
         let mut narrowed = Narrowed::whole(self.selector.lock().admits(decision));
+        // A table that waits for a review is unselected. Its first lost event fails instead, and so becomes a gap record.
         if let Some(reason) = self.unreported_wait(decision, record, event) {
             narrowed.admission = Admission::Failed(Box::new(reason));
         }
@@ -716,15 +718,15 @@ impl Narrower {
             warnings.push(CodedWarning::new(warning_code::COPY_INCOMPLETE, [table], text));
         }
 
-        warnings.truncate(MAX_WARNINGS);
+        warnings.truncate(MAX_GROUP_WARNINGS);
         if self.awaited.are_described(&selector) {
-            let unmatched = selector.unmatched_warnings().into_iter().take(MAX_WARNINGS);
+            let unmatched = selector.unmatched_warnings().into_iter().take(MAX_GROUP_WARNINGS);
             warnings.extend(
                 unmatched.map(|it| CodedWarning::general(warning_code::WITHOUT_EFFECT, it)),
             );
         }
 
-        let of_names = self.warnings.iter().take(MAX_WARNINGS).cloned();
+        let of_names = self.warnings.iter().take(MAX_GROUP_WARNINGS).cloned();
         warnings.extend(of_names.map(|it| CodedWarning::general(warning_code::RULE_OUTDATED, it)));
         let shapes = selector.current().filter_map(|decision| decision.bound_shape());
         for (column, text) in shapes.flat_map(shape::TableShape::unreviewed_columns) {
