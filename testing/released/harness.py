@@ -289,6 +289,7 @@ def main(fixture: str, check: Callable[[Path], Iterable[str]], record: Callable[
     """Runs a check on each release folder that has the fixture, or records the fixture, and exits."""
     parser = argparse.ArgumentParser(description=sys.modules["__main__"].__doc__)
     parser.add_argument("folder", nargs="?", type=Path, help="the folder of one release (default: all releases)")
+    parser.add_argument("--oldest-and-newest", action="store_true", help="leave out the releases between these two")
     if record:
         parser.add_argument("--record", action="store_true", help=f"write {fixture} into the folder")
     arguments = parser.parse_args()
@@ -302,6 +303,8 @@ def main(fixture: str, check: Callable[[Path], Iterable[str]], record: Callable[
         return
 
     releases = [arguments.folder] if arguments.folder else sorted(path.parent for path in HERE.glob(f"*/{fixture}"))
+    if arguments.oldest_and_newest:
+        del releases[1:-1]
     failed = not releases
     for release in releases:
         name = f"{Path(sys.argv[0]).stem}, release {release.name}"

@@ -4,7 +4,8 @@ The fixture is a data folder with stopped connectors. Each must deliver exactly 
 order, without a new snapshot, and under the generation that the release began.
 """
 
-# suite: part=released/data/resume system
+# suite: part=released/data/resume arguments=--oldest-and-newest system
+# suite: part=released/data/resume full
 
 import base64
 import json

@@ -4,7 +4,8 @@ The fixture is a data folder with a trail and stopped sinks, and a dump of each 
 named mirror stopped inside a snapshot. The others stopped after changes that the source then repeated in the trail.
 """
 
-# suite: part=released/data/sinks
+# suite: part=released/data/sinks arguments=--oldest-and-newest
+# suite: part=released/data/sinks full
 
 import json
 import os

@@ -1,7 +1,6 @@
 """Goes back to the old database after the new one's server was killed."""
 
 # suite: part=cutover/lost-server full
-# suite: part=cutover/lost-server-short only=triggers_return system
 # suite: part=cutover/lost-server-mysql-8.4 only=mysql mysql=8.4 full repeat
 
 import os

@@ -1,6 +1,6 @@
 """The example destination needs only to be registered to work in every command and in the console."""
 
-# suite: only=damaged full part=destinations/example/repair
+# suite: full
 
 import json
 import re

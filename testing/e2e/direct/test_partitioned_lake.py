@@ -1,6 +1,5 @@
 """A first copy into a partitioned lake, of unsorted rows that far exceed the sink's memory."""
 
-# suite: part=direct/partitioned-lake only=test_a_kill_in_a_direct_copy
 # suite: part=direct/partitioned-lake-long full
 
 import contextlib

@@ -1,8 +1,8 @@
 """Changes that other Iceberg writers have got wrong, from SQL in the source to the rows that outside readers see."""
 
-# suite: part=iceberg/recovery only=no_empty_moment,despite_kills
+# suite: part=iceberg/recovery only=despite_kills
 # suite: part=iceberg/changes
-# suite: part=iceberg/changes-long only=.Long.,.FromMySql. skip=no_empty_moment,despite_kills full
+# suite: part=iceberg/changes-long only=.Long.,.FromMySql. skip=despite_kills full
 # suite: part=iceberg/changes-readers only=.Polars.,.ClickHouse. full
 
 from testing.e2e.iceberg.lake_test import LakeTest

@@ -1,8 +1,8 @@
 """`highwater replicate`, `verify` and the monitoring commands with an `iceberg:` target."""
 
-# suite: part=iceberg/recovery only=is_filled_again,cannot_take_the_tables,excluded_later
-# suite: part=iceberg/commands
-# suite: part=iceberg/commands-long only=.Long. skip=is_filled_again,cannot_take_the_tables,excluded_later full
+# suite: part=iceberg/recovery only=cannot_take_the_tables,excluded_later
+# suite: part=iceberg/commands only=verify_names_the_rows
+# suite: part=iceberg/commands-long full
 
 import json
 import re

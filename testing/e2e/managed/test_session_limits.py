@@ -1,7 +1,6 @@
 """Copies between databases whose limits and formats were chosen for their applications."""
 
 # suite: part=managed/sessions full
-# suite: part=managed/sessions-main only=Mysql.test_rows_that_fit system
 # suite: part=managed/sessions-postgres-18 only=.Postgres. postgres=18 repeat full
 # suite: part=managed/sessions-mysql-8.4 only=.Mysql. mysql=8.4 repeat full
 

@@ -1,6 +1,5 @@
 """Every view shows a pipeline's one condition, and the lines that a remedy gives for its file work."""
 
-# suite: only=the_lines_of_a_remedy
 # suite: full
 
 import json

@@ -1,6 +1,6 @@
 """A warning means that somebody should act. Everything else is an event, or needs --verbose."""
 
-# suite: only=twenty_migrations,only_a_new_webhook
+# suite: only=FromPostgres.test_twenty_migrations
 # suite: full
 
 import json

@@ -1,5 +1,7 @@
 """A pipeline file through its life: plan, apply, change, export and delete."""
 
+# suite: only=the_followed_folder,the_pipeline_of_commands full
+
 import signal
 
 from testing.e2e.pipelines.shop import PASSWORD, ShopTest

@@ -1,6 +1,6 @@
 """A removal says what it discards, and leaves nothing of the pipeline behind."""
 
-# suite: only=a_renamed_webhook,finish_waits_for_a_pattern
+# suite: only=a_renamed_webhook
 # suite: full
 
 import re

@@ -1,6 +1,6 @@
 """Pipelines from an instance with inactive fields, journals, passwords and unrecorded deletes, and their cost."""
 
-# suite: part=pipelines/servicenow-stock-long only=.Long. full
+# suite: part=pipelines/servicenow-stock-long only=.Long.,.Cost. full
 # suite: part=pipelines/servicenow-wide-mysql only=test_220_fields mysql=8.4 repeat full
 
 import json

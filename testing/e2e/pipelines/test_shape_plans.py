@@ -1,6 +1,5 @@
 """The plan, the preview and the changes of `where`, `columns`, `mask` and `rename`."""
 
-# suite: only=a_mistake_has_its_line
 # suite: full
 
 import hmac

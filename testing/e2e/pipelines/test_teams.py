@@ -1,5 +1,7 @@
 """A grant on a pipeline lets a team see, pause, verify and export it, and nothing else."""
 
+# suite: only=parallel_status_requests full
+
 import json
 from concurrent.futures import ThreadPoolExecutor
 

@@ -1,7 +1,5 @@
 """A source is restored from a dump: the copy keeps its newer rows until `pipeline recover` has consent."""
 
-# suite: part=recovery/postgres only=a_dump_without_the_publication
-# suite: part=recovery/mariadb only=a_logged_dump
 # suite: part=dumps full
 # suite: part=dumps-mysql only=.Mysql. mysql=8.4 repeat full
 

@@ -1,6 +1,6 @@
 """Checks that a second read removes a copy's rows only with consent, or if nothing speaks against it."""
 
-# suite: part=recovery/kept-rows only=Postgres.test_an_automatic_recovery_keeps,Lake.test_a_migration,Merged.test_a_mig
+# suite: part=recovery/kept-rows only=Postgres.test_an_automatic_recovery_keeps
 # suite: part=recovery/kept-rows-more full
 
 from testing.e2e.pipelines.shop import ShopTest

@@ -1,8 +1,7 @@
 """Runs incidents under writes, and checks that the copy ends equal after no command or one."""
 
-# suite: part=recovery/postgres only=a_restore_waits,an_invalidated_slot,survives_a_kill,expired_records_need
-# suite: part=recovery/lost-folder only=a_file_leads_to,reveals_nothing
-# suite: part=recovery/mariadb only=a_purged_log
+# suite: part=recovery/postgres only=a_restore_waits,an_invalidated_slot
+# suite: part=recovery/lost-folder only=reveals_nothing
 # suite: part=recover full
 
 import contextlib

@@ -1,7 +1,7 @@
 """Incidents of a full log, of expired records and of a silent source, against a real PostgreSQL."""
 
-# suite: part=retention only=unconfirmed_records_outlive,the_loss_of_a_copy full postgres=18 repeat
-# suite: part=recovery/retention only=unconfirmed_records_outlive,the_loss_of_a_copy
+# suite: part=retention only=unconfirmed_records_outlive full postgres=18 repeat
+# suite: part=recovery/retention only=unconfirmed_records_outlive
 # suite: part=retention full postgres=18
 
 import re

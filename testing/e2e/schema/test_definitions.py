@@ -1,6 +1,6 @@
 """Checks that `verify` and `cutover` compare definitions in both directions, and that a full copy follows them."""
 
-# suite: part=cutover only=replaced_trigger,detached_partition,renamed_label_leaves
+# suite: part=cutover only=replaced_trigger
 # suite: part=definitions full
 # suite: part=definitions-8.4 only=mysql mysql=8.4 full repeat
 # suite: part=definitions-18 only=every_kind postgres=18 full repeat

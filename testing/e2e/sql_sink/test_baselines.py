@@ -1,6 +1,6 @@
 """New sinks start with the current rows after retention has deleted the first snapshot."""
 
-# suite: only=.Slow. full
+# suite: only=.Slow.,webhooks_choose_and_share full
 
 import json
 from concurrent.futures import ThreadPoolExecutor

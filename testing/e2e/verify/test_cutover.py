@@ -1,7 +1,7 @@
 """Runs `highwater cutover`, and the notes of `highwater verify`, on real servers."""
 
 # suite: part=cutover
-# suite: part=cutover-long only=.Long.,damaged,from_mysql full
+# suite: part=cutover-long only=.Long.,damaged,from_mysql,verify_leaves_out,verify_names_missing full
 # suite: part=cutover-mysql-8.4 only=from_mysql mysql=8.4 full repeat
 
 import json

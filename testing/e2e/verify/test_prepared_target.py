@@ -1,6 +1,5 @@
 """Checks that `replicate` fills tables that already have the source's schema, and converts values by rule."""
 
-# suite: part=verify only=dumped_postgres
 # suite: part=replicate-command full
 # suite: part=verify-mysql-8.4 only=json_numbers,without_a_key,hidden_triggers mysql=8.4 full repeat
 

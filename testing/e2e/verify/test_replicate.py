@@ -1,6 +1,6 @@
 """Runs `highwater replicate` against real databases, and the commands that it prints."""
 
-# suite: part=verify only=postgres_to_mysql,own_target
+# suite: part=verify only=own_target
 # suite: part=replicate-command full
 
 import itertools

@@ -1,6 +1,7 @@
 """Runs `highwater verify` on real servers, in each combination of engines, with differences that the tests make."""
 
 # suite: part=verify
+# suite: part=verify only=always_changes,slow_statement,only_the_chunk,partitions_are,another_shape,random_damage full
 # suite: part=verify-mysql-8.4 mysql=8.4 full repeat
 
 import itertools

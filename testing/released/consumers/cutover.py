@@ -3,7 +3,7 @@
 The fixture is the data folder of a `highwater replicate` pipeline, and a dump of its target with the cut-over's marker.
 """
 
-# suite: part=released/data/cutover system
+# suite: part=released/data/cutover full
 
 import json
 from collections.abc import Iterator

@@ -4,7 +4,7 @@ The fixture is a data folder with a trail and a stopped sink, and its warehouse.
 snapshot of orders. The table visits has no key, so it shows every repeat, and is one round ahead of the state table.
 """
 
-# suite: part=released/data/iceberg system
+# suite: part=released/data/iceberg full
 
 import shutil
 from collections import Counter

@@ -3,7 +3,7 @@
 The fixture is a data folder with a stopped source and two stopped SQL sinks, and a dump of each target.
 """
 
-# suite: part=released/data/mappings system
+# suite: part=released/data/mappings full
 
 from collections.abc import Iterator
 from contextlib import ExitStack

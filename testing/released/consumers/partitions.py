@@ -4,7 +4,7 @@ The fixture is a data folder with a trail and a stopped sink, its warehouse, and
 queries. The rest of the trail deletes rows of the release's files, and moves others between partitions.
 """
 
-# suite: part=released/data/partitions system
+# suite: part=released/data/partitions full
 
 import json
 from collections.abc import Iterator

@@ -4,7 +4,7 @@ The fixture is a data folder whose trail has changes, a baseline of two tables, 
 records that each reader received from the release, and so every `pos` that the reader can have stored.
 """
 
-# suite: part=released/data/positions
+# suite: part=released/data/positions full
 
 from collections.abc import Iterator
 from contextlib import ExitStack

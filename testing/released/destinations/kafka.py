@@ -17,7 +17,7 @@ records that the topics had after the release had applied the rest of the trail.
 | widened | has keys with two schemas |
 """
 
-# suite: part=released/data/kafka system
+# suite: part=released/data/kafka full
 
 import json
 import re

@@ -3,7 +3,7 @@
 The fixture is the data folder of a pipeline with such a file, and a dump of its target.
 """
 
-# suite: part=released/data/shaped system
+# suite: part=released/data/shaped full
 
 import json
 from collections.abc import Iterator

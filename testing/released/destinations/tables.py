@@ -15,7 +15,7 @@ lake and a Kafka cluster. The sinks stopped in the same state.
 | lost | A snapshot after a gap waits in the trail, and lacks most rows. |
 """
 
-# suite: part=released/data/tables system
+# suite: part=released/data/tables full
 
 import json
 import shutil

@@ -5,7 +5,7 @@ only their stored state tells of the stops. The rest of the trail has later rows
 of these tables.
 """
 
-# suite: part=released/data/webhook system
+# suite: part=released/data/webhook full
 
 import json
 from collections.abc import Iterator

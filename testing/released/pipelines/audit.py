@@ -4,7 +4,7 @@ The fixture is a data folder and a dump of the target. The table orders has matc
 wrong row, and has not reached the last rows.
 """
 
-# suite: part=released/data/audit system
+# suite: part=released/data/audit full
 
 import re
 from collections.abc import Iterator

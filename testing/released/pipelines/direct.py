@@ -4,7 +4,7 @@ The fixture is the data folder of a killed server, and a dump of the target. The
 interrupted has its rows but not yet its primary key, and the table waiting was not begun.
 """
 
-# suite: part=released/data/direct
+# suite: part=released/data/direct full
 
 import json
 from collections.abc import Iterator

@@ -4,7 +4,7 @@ The fixture is a data folder, a lake, a dump of a copy, and a stream's position 
 moved from the database first to middle, and on to the site's source. The webhook hook was stopped before both moves.
 """
 
-# suite: part=released/data/moved system
+# suite: part=released/data/moved full
 
 import json
 from collections.abc import Iterator

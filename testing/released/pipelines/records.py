@@ -4,7 +4,7 @@ The fixture is the data folder of a killed server with four pipelines, and a dum
 finished, one was held for consent, and the kill interrupted a change and a creation.
 """
 
-# suite: part=released/data/pipelines system
+# suite: part=released/data/pipelines full
 
 import json
 from collections.abc import Iterator

@@ -3,7 +3,7 @@
 The fixture is a data folder with the backward pipeline, and dumps of the old and the new database.
 """
 
-# suite: part=released/data/reverse system
+# suite: part=released/data/reverse full
 
 import json
 from collections.abc import Iterator

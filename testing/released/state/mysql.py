@@ -1,6 +1,6 @@
 """Checks that the MySQL source continues from the optional state fields of a release."""
 
-# suite: part=released/data/state-mysql
+# suite: part=released/data/state-mysql full
 
 from typing import ClassVar
 

@@ -1,6 +1,6 @@
 """Checks that the MySQL source continues after the renames that a release has followed."""
 
-# suite: part=released/data/state-mysql-renames system
+# suite: part=released/data/state-mysql-renames full
 
 from collections.abc import Iterator
 from contextlib import closing, contextmanager

@@ -1,6 +1,6 @@
 """Checks that the Oracle source continues from the optional offset and schema fields of a release."""
 
-# suite: part=released/data/state-oracle
+# suite: part=released/data/state-oracle full
 
 from testing.released.harness import Highwater, Json
 from testing.released.resume import delivered

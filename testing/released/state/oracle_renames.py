@@ -1,6 +1,6 @@
 """Checks that the Oracle source continues after renames, a requested read and a move that a release stored."""
 
-# suite: part=released/data/state-oracle-renames system
+# suite: part=released/data/state-oracle-renames full
 
 import json
 from contextlib import ExitStack

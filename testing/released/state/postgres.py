@@ -1,6 +1,6 @@
 """Checks that the PostgreSQL source continues from the optional state fields of a release."""
 
-# suite: part=released/data/state-postgres system
+# suite: part=released/data/state-postgres full
 
 from contextlib import closing
 from typing import ClassVar

@@ -1,6 +1,6 @@
 """Checks that the PostgreSQL source continues after the renames that a release has seen, also only in the stream."""
 
-# suite: part=released/data/state-postgres-renames system
+# suite: part=released/data/state-postgres-renames full
 
 from collections.abc import Iterator
 from contextlib import closing, contextmanager

@@ -1,6 +1,6 @@
 """Checks that the ServiceNow source continues from the optional offset fields of a release."""
 
-# suite: part=released/data/state-servicenow
+# suite: part=released/data/state-servicenow full
 
 import json
 

@@ -1,6 +1,6 @@
 """Checks that a ServiceNow trail still hides the passwords and journal entries that a release has hidden."""
 
-# suite: part=released/data/state-servicenow-trail system
+# suite: part=released/data/state-servicenow-trail full
 
 import json
 

@@ -1,6 +1,6 @@
 """Checks that the SQL Server source continues from the optional state fields of a release."""
 
-# suite: part=released/data/state-sqlserver
+# suite: part=released/data/state-sqlserver full
 
 from typing import ClassVar
 

@@ -1,6 +1,7 @@
 """Checks each statement of OSO's page "Offsets and recovery", whose offsets and procedures Highwater supports."""
 
 # suite: part=oracle-recovery system
+# suite: part=oracle-recovery only=.SignalTopic. full
 
 import json
 import subprocess
