@@ -15,7 +15,7 @@ from testing.support.paths import REPOSITORY
 
 DOCS = os.path.join(REPOSITORY, "docs")
 BOOK = os.path.join(REPOSITORY, "target", "book")
-BESIDE = ("README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "CHANGELOG.md")
+BESIDE = ("README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "CHANGELOG.md", "UPGRADING-OLD-RELEASES.md")
 INTERNALS = os.path.join(REPOSITORY, "internals")
 MARKDOWN_LINK = re.compile(r"!?\[[^\]]*\]\(([^)\s]+)[^)]*\)")
 FENCE = re.compile(r"^```.*?^```", re.M | re.S)
