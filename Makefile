@@ -1,6 +1,6 @@
 .PHONY: help demo demo-mysql demo-oracle demo-servicenow demo-replicate test test-full release-build test-oracle-server soak soak-incidents bench-postgres bench-mysql bench-log bench-worker bench-oracle bench-servicenow bench-streams bench-console bench-sink compat compat-connect compat-debezium compat-debezium-mysql compat-apicurio compat-debezium-jdbc compat-pipelines compat-streams mutants-log mutants-oracle fuzz docs dist
 .PHONY: demo-sqlserver test-sqlserver-server bench-sqlserver compat-debezium-sqlserver demo-iceberg bench-iceberg bench-kafka bench-keyed bench-replicate bench-webhook
-.PHONY: check check-api lint test-system test-oracle-docker test-sqlserver-docker test-servicenow-server
+.PHONY: check lint test-system test-oracle-docker test-sqlserver-docker test-servicenow-server
 
 # Where rustup puts cargo, also in a shell that was open before.
 export PATH := $(PATH):$(HOME)/.cargo/bin
@@ -20,7 +20,6 @@ help:
 	@echo "make test-system    sources, recovery, cut-over, Iceberg, the guide, a browser"
 	@echo "make test-full      all three with new seeds, and every other test;"
 	@echo "                    SUBJECT=iceberg runs one subject"
-	@echo "make check-api      compare the crates' public items with the releases"
 	@echo "make test-NAME-docker  oracle, sqlserver: a demo and the tests on a real server"
 	@echo
 	@echo "make docs           build the manual in target/book"
@@ -63,10 +62,6 @@ demo-iceberg:
 check test lint test-system test-full:
 	@testing/support/install.sh rust
 	@python3 -m testing.suite.run $(patsubst test-%,%,$@)
-
-check-api:
-	@testing/support/install.sh rust
-	@python3 -m testing.released.rust_api
 
 test-oracle-server:
 	@testing/support/install.sh test

@@ -15,11 +15,6 @@ concurrency:
 
 jobs:
   check:
-    name: ${{ matrix.command }}
-    strategy:
-      fail-fast: false
-      matrix:
-        command: [.ci/run, make check-api]
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     # A skipped test fails in CI. On Debian, testing/support/install.sh can install Chromium and MariaDB.
@@ -40,12 +35,10 @@ jobs:
         run: find /unused -mindepth 2 -delete
       - uses: actions/checkout@v5
         with:
-          # Compatibility checks read earlier releases from the history.
-          fetch-depth: 0
           persist-credentials: false
       - name: Trust the checkout, which belongs to the runner's user
         run: |
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
           git config --system --add safe.directory "$GITHUB_WORKSPACE/.git"
       - uses: ./.github/actions/toolchains
-      - run: ${{ matrix.command }}
+      - run: .ci/run

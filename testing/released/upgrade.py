@@ -23,15 +23,16 @@ from typing import NamedTuple
 from testing.released.destinations.cluster import Cluster
 from testing.released.harness import TIMEOUT, Highwater, Json, temporary_server
 from testing.released.pipelines.site import compare
-from testing.released.rust_api import RELEASES, unpack_release
 from testing.support import iceberg_readers, processes
 from testing.support.health import assert_views_agree
 from testing.support.http_sink import Receiver
 from testing.support.packages import prepared
+from testing.support.paths import REPOSITORY
 from testing.support.postgres import ADMIN, ADMIN_PASSWORD, Postgres
 from testing.support.waiting import wait_until
 
-RELEASE = list(RELEASES)[-1]
+RELEASE = "0.6.0"
+COMMIT = "7e82d2436"
 PIPELINE = "shop"
 SINKS = ["shop-replica", "shop-masked", "shop-lake", "shop-bus", "shop-hook"]
 STREAM = "shop-app"
@@ -141,10 +142,23 @@ class Writer:
         self.running.result()
 
 
+def unpack_release(folder: Path) -> None:
+    """Writes the files of the release's commit into a folder."""
+    archive = subprocess.run(["git", "archive", COMMIT], cwd=REPOSITORY, capture_output=True)
+    if archive.returncode:
+        sys.exit(
+            f"cannot read release {RELEASE} from Git ({archive.stderr.decode().strip()}); "
+            "in a shallow clone, run: git fetch --unshallow"
+        )
+
+    folder.mkdir(parents=True, exist_ok=True)
+    subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
+
+
 def build_release(cache: str) -> None:
     """Builds the release with its own toolchain and dependencies, and keeps only the binary."""
     source = Path(cache, "source")
-    unpack_release(RELEASE, source)
+    unpack_release(source)
 
     command = ["cargo", "build", "--locked", "--package=highwater", "--bin=highwater", "--target-dir=target"]
     subprocess.run(command, cwd=source, check=True)
@@ -155,7 +169,7 @@ def build_release(cache: str) -> None:
 def released_binary() -> Path:
     """Returns the release's binary. Any other version would make the check meaningless."""
     named = os.environ.get("HIGHWATER_RELEASED")
-    binary = Path(named or Path(prepared(f"highwater-{RELEASES[RELEASE]}", build_release), "highwater")).resolve()
+    binary = Path(named or Path(prepared(f"highwater-{COMMIT}", build_release), "highwater")).resolve()
 
     version = subprocess.check_output([binary, "--version"], text=True).strip()
     if RELEASE not in version.split():

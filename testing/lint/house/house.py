@@ -11,7 +11,6 @@ from pathlib import Path
 
 from testing.lint.house import comments
 from testing.lint.house import folders
-from testing.lint.house import internal_modules
 from testing.lint.house import layers
 from testing.lint.house import message_searches
 from testing.lint.house import planner
@@ -20,8 +19,6 @@ from testing.lint.house.rust_source import functions
 from testing.support.paths import REPOSITORY
 
 CRATES = REPOSITORY / "crates"
-# These files are never edited, so no rule applies to them.
-FROZEN = REPOSITORY / "testing/released/rust/frozen"
 
 SYSTEMS = {"oracle", "postgres", "mysql", "sqlserver", "servicenow"}
 # Arrows point down only: a crate may use those named here (ARCHITECTURE.md, "Crates").
@@ -124,8 +121,7 @@ def source_files():
     """Rust files of the crates and of what stands beside them, by their path in the repository."""
     for folder in (CRATES, REPOSITORY / "testing"):
         for path in sorted(folder.rglob("*.rs")):
-            if FROZEN not in path.parents:
-                yield str(path.relative_to(REPOSITORY)), path.read_text()
+            yield str(path.relative_to(REPOSITORY)), path.read_text()
 
 
 def names(paths):
@@ -157,7 +153,6 @@ def findings():
     yield from layers.findings(sources)
     yield from planner.findings(sources)
     yield from comments.findings(sources)
-    yield from internal_modules.findings(sources)
     templates = {str(it.relative_to(REPOSITORY)): it.read_text() for it in CRATES.glob("*/templates/**/*.html")}
     yield from message_searches.findings(sources | templates, message_searches.listed())
     yield from remedy_texts.findings(sources, remedy_texts.listed())

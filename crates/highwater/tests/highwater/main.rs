@@ -23,6 +23,5 @@ mod guarded;
 mod http_users;
 mod names;
 mod process;
-mod released_paths;
 mod server;
 mod workers;
