@@ -45,6 +45,16 @@ def ci_cells() -> list[Cell]:
     return [cell for cell in all_cells() if cell in chosen]
 
 
+def rotating_cells(seed: int, count: int) -> list[Cell]:
+    """Returns all cells of `count` rules for each source. The next seed continues with the next rules."""
+    chosen = {
+        (source.name, RULES[(place + seed * count + step) % len(RULES)].name)
+        for place, source in enumerate(SOURCES)
+        for step in range(count)
+    }
+    return [cell for cell in all_cells() if (cell.source, cell.rule) in chosen]
+
+
 def by_pipeline(cells: Sequence[Cell]) -> list[list[Cell]]:
     """Gives each source one pipeline, or one for each rule if it would have too many destinations."""
     groups = []

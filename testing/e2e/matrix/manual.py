@@ -20,8 +20,8 @@ through the events below while rows are written. After each event, the destinati
 may have arrived. An event that loses changes can need a person, and the test then runs the printed remedy.
 
 CI runs a selection. It has Redis and Meilisearch with one source and rule for each row below, and every other
-destination but OpenSearch with each rule and each event. The other cases are in the full tests, which have not run in
-one piece on one build. In the tables, *yes* means that the test has the case.
+destination but OpenSearch with each rule and each event. Each run of the full tests has a rotating third of all cases.
+They have not run in one piece on one build. In the tables, *yes* means that the test has the case.
 
 Highwater's logins to PostgreSQL, MariaDB and MySQL are no superusers.
 

@@ -1,20 +1,15 @@
 """Runs the cells, and shows that a damaged destination fails its cell."""
 
 # suite: part=matrix/selection only=.Selection. system alone timeout=3600 packages=pymssql==2.6.1
-# suite: part=matrix/postgres only=.test_postgres full alone env=HW_RELEASE=1 timeout=7200
-# suite: part=matrix/mariadb only=.test_mariadb full alone env=HW_RELEASE=1 timeout=7200
-# suite: part=matrix/mysql only=.test_mysql full alone env=HW_RELEASE=1 timeout=7200
-# suite: part=matrix/oracle only=.test_oracle full alone env=HW_RELEASE=1 timeout=7200
-# suite: part=matrix/sqlserver only=.test_sqlserver full alone env=HW_RELEASE=1 timeout=7200 packages=pymssql==2.6.1
-# suite: part=matrix/servicenow only=.test_servicenow full alone env=HW_RELEASE=1 timeout=7200
+# suite: part=matrix/rotation only=.Rotation. full alone env=HW_RELEASE=1 timeout=7200 packages=pymssql==2.6.1
 # suite: part=matrix/damage full
 
+import os
 import unittest
 from contextlib import ExitStack
-from functools import partialmethod
 
 from testing.e2e.matrix import runner
-from testing.e2e.matrix.cells import all_cells, ci_cells
+from testing.e2e.matrix.cells import ci_cells, rotating_cells
 from testing.e2e.matrix.clock import TIMEOUT
 from testing.e2e.matrix.compare import Check
 from testing.e2e.matrix.destinations import DESTINATIONS
@@ -27,6 +22,8 @@ from testing.e2e.matrix.sources import SOURCES
 JOBS = 6
 # The same for the debug build of the selection.
 SELECTION_JOBS = 3
+# A third of the cells, which keeps the full tier within its budget.
+RULES_PER_SOURCE = 2
 
 
 def assert_none_failed(results):
@@ -40,17 +37,11 @@ class Selection(unittest.TestCase):
         assert_none_failed(runner.run(ci_cells(), file=file, jobs=SELECTION_JOBS))
 
 
-class Cells(unittest.TestCase):
-    """Each source has a test and a part, so that a resumed run repeats only one source."""
-
-    def run_source(self, source):
-        cells = [cell for cell in all_cells() if cell.source == source]
-        file = runner.RESULTS.with_stem(f"matrix-{source}")
-        assert_none_failed(runner.run(cells, file=file, jobs=JOBS))
-
-
-for each in SOURCES:
-    setattr(Cells, f"test_{each.name}", partialmethod(Cells.run_source, each.name))
+class Rotation(unittest.TestCase):
+    def test_no_cell_fails_in_the_part_that_the_seed_chooses(self):
+        seed, scale = (int(os.environ.get(name) or 1) for name in ("HW_SEED", "HW_SCALE"))
+        file = runner.RESULTS.with_stem("matrix-rotation")
+        assert_none_failed(runner.run(rotating_cells(seed, RULES_PER_SOURCE * scale), file=file, jobs=JOBS))
 
 
 class Damage(unittest.TestCase):

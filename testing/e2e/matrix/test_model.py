@@ -294,6 +294,15 @@ class Selection(unittest.TestCase):
         self.assertEqual(sorted(cell for group in cells.by_pipeline(every) for cell in group), sorted(every))
         self.assertEqual(len(cells.by_pipeline(cells.ci_cells())), sum(source.is_in_ci for source in SOURCES))
 
+    def test_each_rotation_has_every_rule_and_event_and_three_have_every_cell(self):
+        every = cells.all_cells()
+        rotations = [cells.rotating_cells(seed, 2) for seed in (7, 8, 9)]
+        self.assertEqual(sorted(cell for rotation in rotations for cell in rotation), sorted(every))
+        for rotation in rotations:
+            self.assertEqual({cell[1:3] for cell in rotation}, {cell[1:3] for cell in every})
+            self.assertEqual({(it.source, it.event) for it in rotation}, {(it.source, it.event) for it in every})
+        self.assertEqual(cells.rotating_cells(7, 10), every)
+
     def test_the_manual_is_current(self):
         self.assertEqual(manual.PAGE.read_text(), manual.page(), "run python3 -m testing.e2e.matrix.manual")
 
