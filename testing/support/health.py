@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from testing.support.server import Server
-from testing.support.waiting import wait_until
+from testing.support.waiting import TIMEOUT, wait_until
 
 
 def _found(pattern: str, text: str, default: str = "absent") -> str:
@@ -43,7 +43,7 @@ def _views(server: Server, name: str) -> tuple[dict[str, str], dict[str, bool]]:
     return conditions, attention
 
 
-def assert_views_agree(servers: Iterable[Server], name: str, condition: str, seconds: float = 60) -> Any:
+def assert_views_agree(servers: Iterable[Server], name: str, condition: str, seconds: float = TIMEOUT) -> Any:
     """Waits until all views show `condition` and agree on whether it needs a person. Returns the pipeline's status."""
     asked = list(servers)
     seen: list[object] = []

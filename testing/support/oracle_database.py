@@ -28,7 +28,7 @@ class Database:
         (self.folder / "simulation.json").write_text(json.dumps({"threads": THREADS, "pdbs": PDBS} | settings))
         [self.port] = processes.free_ports(1)
         self.child = processes.start([build()[2], self.folder, str(self.port), str(release)], self.folder / "log")
-        wait_until("the database listens", self.is_listening, 60)
+        wait_until("the database listens", self.is_listening)
 
     def is_listening(self):
         """Whether its port is open."""

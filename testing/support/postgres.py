@@ -98,7 +98,7 @@ class Postgres:
         self.child = processes.start(
             command, self.log, death_signal=signal.SIGINT, cwd=self.home, **self.identity
         )
-        wait_until("PostgreSQL answers", self._answers, 60, every=0.2)
+        wait_until("PostgreSQL answers", self._answers, every=0.2)
 
     def _make_cluster(self):
         password_file = os.path.join(self.home, "password")

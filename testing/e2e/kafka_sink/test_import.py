@@ -93,6 +93,6 @@ class Import(BusTest):
         def keys():
             return [json.loads(record["key"])["id"] for record in self.records("public.orders")]
 
-        wait_until("the new row arrives", lambda: 4 in keys(), 60, 0.2, keys)
+        wait_until("the new row arrives", lambda: 4 in keys(), every=0.2, details=keys)
         self.assertEqual(keys(), [2, 3, 4])
         self.assertIn("No changes", self.highwater("pipeline", "plan", self.file))

@@ -78,7 +78,9 @@ class ShopTest(unittest.TestCase):
         def details() -> str:
             return self.rows(table, database) + self.server.run(["status"]).stdout
 
-        wait_until(f"{database}.{table} has {rows}", lambda: self.rows(table, database) == rows, 60, 0.2, details)
+        wait_until(
+            f"{database}.{table} has {rows}", lambda: self.rows(table, database) == rows, every=0.2, details=details
+        )
 
     def sent(self) -> str:
         return "".join(request.body.decode() for request in list(self.receiver.requests))

@@ -62,7 +62,7 @@ class FromPostgres(ShopTest):
         def is_clear():
             return tuple(warning.split(":")[0] for warning in self.warnings()) == except_codes
 
-        wait_until("no other warning is left", is_clear, 60, 0.2, self.warnings)
+        wait_until("no other warning is left", is_clear, every=0.2, details=self.warnings)
 
     def events(self):
         return self.server.rest("GET", "/highwater/v1/pipelines/shop/status").get("events", [])
@@ -83,7 +83,7 @@ class FromPostgres(ShopTest):
         self.assert_no_warning()
         self.assertLessEqual(len(printed.splitlines()), 10, printed)
 
-        wait_until("an event names the table", lambda: "orders" in str(self.events()), 30)
+        wait_until("an event names the table", lambda: "orders" in str(self.events()))
         before = self.events()
         self.server.stop()
         self.serve()
@@ -112,7 +112,7 @@ class FromPostgres(ShopTest):
         def inserted():
             return sorted(it["value"]["after"]["id"] for it in self.receiver.accepted() if it["value"]["op"] == "c")
 
-        wait_until("the webhook has every insert", lambda: inserted() == [2, 3, 4, 5], 30, 0.2, self.sent)
+        wait_until("the webhook has every insert", lambda: inserted() == [2, 3, 4, 5], every=0.2, details=self.sent)
         self.assert_no_warning()
         self.assertNotIn("CHANGES_REPLACED", self.highwater("topic", "read", "shop"))
 
@@ -179,7 +179,7 @@ class Webhooks(ShopTest):
 
         self.receiver.respond = lambda _: 404 if self.sent().count("deployed") < 3 else 200
         self.sql("INSERT INTO orders VALUES (2, 'deployed')")
-        wait_until("the row is delivered", lambda: "deployed" in str(self.receiver.accepted()), 30)
+        wait_until("the row is delivered", lambda: "deployed" in str(self.receiver.accepted()))
         self.assertRegex(self.highwater("webhook", "attempts", "shop-hook"), r"404 +\d+ +public.orders +id=2")
         self.assertRegex(self.highwater("webhook", "attempts", "shop-hook"), r"TABLE +KEY +RESPONSE\n")
 
@@ -188,7 +188,7 @@ class Webhooks(ShopTest):
         self.assertIn("No changes", self.apply())
         self.receiver.respond = lambda _: 404
         self.sql("INSERT INTO orders VALUES (3, 'gone')")
-        wait_until("the task stops", lambda: "HTTP_SINK_REFUSED" in self.server.run(["status"]).stdout, 30)
+        wait_until("the task stops", lambda: "HTTP_SINK_REFUSED" in self.server.run(["status"]).stdout)
 
     def test_attempts_show_no_masked_key(self):
         self.sql("CREATE TABLE cards (shop int, number text, PRIMARY KEY (shop, number))")
@@ -198,7 +198,7 @@ class Webhooks(ShopTest):
         self.apply()
 
         self.sql("INSERT INTO cards VALUES (7, 'CARD-1'); UPDATE cards SET number = 'CARD-2'; DELETE FROM cards")
-        wait_until("all are sent", lambda: len(self.attempts()) == 3, 30, 0.2, self.attempts)
+        wait_until("all are sent", lambda: len(self.attempts()) == 3, every=0.2, details=self.attempts)
         row = {"table": "public.cards", "key": 'shop=7, number="****"'}
         expected = [[row | {"operation": operation}] for operation in ("insert", "update", "delete")]
         self.assertCountEqual([attempt["rows"] for attempt in self.attempts()], expected)

@@ -38,7 +38,9 @@ class OwnershipTest(ShopTest):
 
     def expect_traces(self, *names):
         # Kafka's controller confirms a deletion before the broker's metadata shows it.
-        wait_until(f"only {names} remain", lambda: sorted(self.traces()) == sorted(names), 20, 0.2, self.traces)
+        wait_until(
+            f"only {names} remain", lambda: sorted(self.traces()) == sorted(names), every=0.2, details=self.traces
+        )
 
 
 class Embedded(OwnershipTest):

@@ -57,7 +57,7 @@ class FromPostgres(ShopTest):
             events = [record["value"] for record in self.receiver.accepted()]
             return [event["after"]["id"] if event["after"] else event for event in events if event["op"] != "ddl"]
 
-        wait_until(f"the webhook has the rows {ids}", lambda: received() == ids, 60, 0.2, self.sent)
+        wait_until(f"the webhook has the rows {ids}", lambda: received() == ids, every=0.2, details=self.sent)
 
     def migrate(self, old, new, first):
         self.change(f"""INSERT INTO {old} VALUES ({first}, 'before', 'CARD-2'); ALTER TABLE {old} RENAME TO {new};
@@ -68,7 +68,7 @@ class FromPostgres(ShopTest):
         self.migrate("customers", "clients", 2)
         self.copied("clients", "1|Ada\n2|before\n3|after")
         self.expect_events([2, 3])
-        wait_until("the status asks for the new name", lambda: REQUEST in self.status(), 60, 0.5, self.status)
+        wait_until("the status asks for the new name", lambda: REQUEST in self.status(), every=0.5, details=self.status)
 
         # The webhook still has changes of the former name to send when its list is updated.
         self.highwater("connector", "stop", "shop-hook")
@@ -83,7 +83,7 @@ class FromPostgres(ShopTest):
         self.change("INSERT INTO buyers VALUES (6, 'last', 'CARD-6')")
         self.expect_events([2, 3, 4, 5, 6])
         self.copied("buyers", "1|Ada\n2|before\n3|after\n4|before\n5|after\n6|last")
-        wait_until("the request ends", lambda: REQUEST not in self.status(), 60, 0.5, self.status)
+        wait_until("the request ends", lambda: REQUEST not in self.status(), every=0.5, details=self.status)
         self.assertNotIn("CARD-", self.trail())
 
     def test_a_renamed_table_is_compared_and_can_be_read_again(self):

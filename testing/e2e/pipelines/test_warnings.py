@@ -29,7 +29,7 @@ class WarningsTest(ShopTest):
         def is_reached():
             return self.status()["condition"] == condition and text in self.show()
 
-        wait_until(f"the pipeline is {condition}", is_reached, 60, 0.2, self.show)
+        wait_until(f"the pipeline is {condition}", is_reached, every=0.2, details=self.show)
 
 
 class Webhooks(WarningsTest):
@@ -70,13 +70,13 @@ class Webhooks(WarningsTest):
             # The open transaction delays the table's snapshot until the table has a row.
             start = "CREATE TABLE late (id int PRIMARY KEY); BEGIN; UPDATE orders SET note = 'a'; DELETE FROM late;"
             print(start, file=writer.stdin, flush=True)
-            wait_until("the table is published", lambda: "public.late is now captured" in self.show(), 60, 0.2)
+            wait_until("the table is published", lambda: "public.late is now captured" in self.show(), every=0.2)
             writer.communicate("INSERT INTO late VALUES (1); COMMIT;")
 
         self.highwater("snapshot", "shop", "public.orders", "--wait")
         self.sql("INSERT INTO late VALUES (4711)")
-        wait_until("the last change arrives", lambda: '"id":4711' in self.sent(), 60, 0.2, self.sent)
-        wait_until("nothing is left", lambda: self.overview("shop-hook")["lag_records"] == "0", 60)
+        wait_until("the last change arrives", lambda: '"id":4711' in self.sent(), every=0.2, details=self.sent)
+        wait_until("nothing is left", lambda: self.overview("shop-hook")["lag_records"] == "0")
         self.assertEqual(self.overview("shop-hook")["warnings"], [])
 
 

@@ -37,7 +37,7 @@ class UnattendedTest(ShopTest):
         def output() -> str:
             return " ".join(self.server.run(command.split()).stdout.split())
 
-        wait_until(f"{command} says {text}", lambda: text in output(), 60, 0.3, lambda: output() + self.log())
+        wait_until(f"{command} says {text}", lambda: text in output(), every=0.3, details=lambda: output() + self.log())
 
     def is_applied(self) -> None:
         self.says("pipeline show shop", "state running")

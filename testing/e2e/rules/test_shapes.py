@@ -86,7 +86,7 @@ class Shapes(ShopTest):
         return " ".join(self.server.run(["status"]).stdout.split())
 
     def arrives(self, text: str) -> None:
-        wait_until(f"the webhook has {text}", lambda: text in self.sent(), 60, 0.2, self.status)
+        wait_until(f"the webhook has {text}", lambda: text in self.sent(), every=0.2, details=self.status)
         self.assertNotIn("SECRET", self.sent())
 
     def stop_people(self, mode: str) -> None:
@@ -102,7 +102,9 @@ class Shapes(ShopTest):
         self.arrives("after the drop")
         gaps = [it["value"] for it in self.receiver.accepted() if it["value"]["op"] == "gap"]
         self.assertEqual([(it["code"], it["source"]["table"]) for it in gaps], [("SHAPE_NOT_APPLICABLE", "folk")])
-        wait_until("the status warns", lambda: "public.people is stopped" in self.status(), 60, 0.5, self.status)
+        wait_until(
+            "the status warns", lambda: "public.people is stopped" in self.status(), every=0.5, details=self.status
+        )
 
     def test_only_the_table_stops_and_a_new_column_of_that_name_does_not_resume_it(self) -> None:
         self.stop_people("copy")
@@ -125,11 +127,11 @@ class Shapes(ShopTest):
         self.assertEqual(self.streamed("ERROR")[-1]["code"], "SHAPE_NOT_APPLICABLE")
 
         remedy = "highwater snapshot shop public.people"
-        wait_until("the warning outlasts the kill", lambda: remedy in self.status(), 60, 0.5, self.status)
+        wait_until("the warning outlasts the kill", lambda: remedy in self.status(), every=0.5, details=self.status)
         self.highwater("snapshot", "shop", "public.people")
         self.arrives("waits")
         self.assertEqual([it for it in self.streamed("waits", "snapshot") if "code" in it], [])
-        wait_until("the warning ends", lambda: "is stopped" not in self.status(), 60, 0.5, self.status)
+        wait_until("the warning ends", lambda: "is stopped" not in self.status(), every=0.5, details=self.status)
 
     def test_a_corrected_rule_resumes_a_copy(self) -> None:
         self.stop_people("copy")
@@ -137,7 +139,7 @@ class Shapes(ShopTest):
         self.file.write_text(self.file.read_text().replace("region <>", "story <>"))
         self.apply("--yes")
         self.arrives(hashed("SECRET-b"))
-        wait_until("the warning ends", lambda: "is stopped" not in self.status(), 60, 0.5, self.status)
+        wait_until("the warning ends", lambda: "is stopped" not in self.status(), every=0.5, details=self.status)
 
     def test_a_corrected_rule_resumes_events_and_the_loss_stays_reported(self) -> None:
         self.stop_people("events")
@@ -145,14 +147,16 @@ class Shapes(ShopTest):
         self.apply("--yes")
         self.sql("INSERT INTO people (email, story) VALUES ('g', 'resumed')")
         self.arrives("resumed")
-        wait_until("the stop ends", lambda: "is stopped" not in self.status(), 60, 0.5, self.status)
+        wait_until("the stop ends", lambda: "is stopped" not in self.status(), every=0.5, details=self.status)
         self.assertIn("missed changes of public.people", self.status())
 
     def test_a_renamed_table_keeps_its_rules_and_its_rows(self) -> None:
         self.start("copy", **{"http.max.concurrent.requests": "1"})
         wait_until("the snapshot ends", lambda: "snapshot_end" in self.sent())
         self.sql("ALTER TABLE people RENAME TO persons; UPDATE persons SET card = 'SECRET-2'")
-        wait_until("the table is read again", lambda: self.sent().count("snapshot_end") == 2, 60, 0.2, self.sent)
+        wait_until(
+            "the table is read again", lambda: self.sent().count("snapshot_end") == 2, every=0.2, details=self.sent
+        )
 
         logins: set[str] = set()
         for value in (it.records[0]["value"] for it in self.receiver.requests):
@@ -174,7 +178,7 @@ class Shapes(ShopTest):
         wait_until("the snapshot ends", lambda: "snapshot_end" in self.sent())
         self.highwater("snapshot", "shop", "public.people", "--wait")
         self.sql("INSERT INTO people VALUES ('SECRET-d', 'eu', 'wanted', '', '')")
-        wait_until("the later row arrives", lambda: "wanted" in self.sent(), 60, 0.2, self.sent)
+        wait_until("the later row arrives", lambda: "wanted" in self.sent(), every=0.2, details=self.sent)
 
         self.assertIn("SECRET-a", self.sent())
         self.assertNotIn("SECRET-b", self.sent())

@@ -64,7 +64,7 @@ class Case(stock.Case):
         await_barrier(self.server, "itsm")
         expected = sorted(f"{row} INC-{row} redacted {HASH}" for row in rows)
         for name, read in self.readers.items():
-            wait_until(f"{name} has {rows}", lambda read=read: sorted(read()) == expected, 60, 0.2, read)
+            wait_until(f"{name} has {rows}", lambda read=read: sorted(read()) == expected, every=0.2, details=read)
 
 
 class Copy(Case):
@@ -240,7 +240,7 @@ class Long(Case):
 
         self.define("u_old", "string", inactive=True)
         self.put("kept", "2")
-        wait_until("the table stops", lambda: "SHAPE_NOT_APPLICABLE" in self.highwater("status"), 60, 0.5)
+        wait_until("the table stops", lambda: "SHAPE_NOT_APPLICABLE" in self.highwater("status"), every=0.5)
         self.apply({"copy": copy | {"exclude_columns": ["incident.u_old?"]}})
         self.highwater("pipeline", "repair", "itsm", "--recheck", "0s", "--yes")
         self.put("kept", "1", state="7")

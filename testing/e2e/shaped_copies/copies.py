@@ -169,7 +169,7 @@ class ShapedCopies(ShopTest):
         def has_arrived() -> bool:
             return any(record["value"]["after"] == last for record in self.receiver.accepted())
 
-        wait_until("the webhook has caught up", has_arrived, 60, 0.5, self.status)
+        wait_until("the webhook has caught up", has_arrived, every=0.5, details=self.status)
         keyless = {rules.table for rules in self.rules if not rules.has_key}
         stream = f"ws://{self.server.http}/services/v2/stream/shop-app?begin=earliest"
         return {"hook": Replica(keyless).post(self.receiver.accepted()), "app": Replica(keyless).read(stream, last)}
@@ -178,7 +178,9 @@ class ShapedCopies(ShopTest):
         return self.server.run(["status"]).stdout
 
     def shows(self, text: str) -> None:
-        wait_until(f"the status has {text!r}", lambda: text in " ".join(self.status().split()), 60, 0.5, self.status)
+        wait_until(
+            f"the status has {text!r}", lambda: text in " ".join(self.status().split()), every=0.5, details=self.status
+        )
 
     def audit_counts_one(self, state: str) -> None:
         def audit() -> Any:
