@@ -22,9 +22,19 @@ class Cluster(Highwater):
         cleanup.callback(self.kill)
         self.start()
 
+    def url(self) -> str:
+        """Returns the URL of a destination."""
+        return f"kafka://{self.kafka}"
+
     def allowance(self) -> str:
         """Returns the setting that lets a server connect."""
-        return f'worker.allowed_urls = ["kafka://{self.kafka}"]'
+        return f'worker.allowed_urls = ["{self.url()}"]'
+
+    def destination(self, name: str, topic_settings: dict[str, str] | None = None) -> Json:
+        """Returns a destination of a pipeline file that writes the topics NAME.TABLE."""
+        chosen = {"retention.ms": "-1"} | (topic_settings or {})
+        settings = {f"kafka.topic.config.{key}": text for key, text in chosen.items()}
+        return {"url": self.url(), "topics": f"{name}.{{table}}", "settings": settings}
 
     def address(self) -> dict[str, str]:
         """Returns the setting of a sink that differs in each run."""

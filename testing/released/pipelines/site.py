@@ -7,7 +7,7 @@ name Unix sockets below the server's working directory instead, which are links 
 import copy
 import json
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, ExitStack, chdir, contextmanager
 from pathlib import Path
 from urllib.parse import quote
@@ -42,6 +42,17 @@ def start_server(server: Highwater, settings: str = "") -> None:
 def socket_url(name: str) -> str:
     """Returns the URL of the database that `link_socket` has given this name."""
     return f"postgres://{ADMIN}:{ADMIN_PASSWORD}@{quote(f'{HOME}/sockets/{name}', safe='')}:5432/postgres"
+
+
+def sink_of(destination: str) -> str:
+    """Returns the connector of a destination of the pipeline TRAIL."""
+    return f"{TRAIL}-{destination}"
+
+
+def all_tables_file(destinations: Json) -> Json:
+    """Returns a file for the pipeline TRAIL, whose source in PostgreSQL also captures later tables."""
+    settings = {"publication.name": TRAIL, "trail.retention.ms": "-1"}
+    return {"name": TRAIL, "source": {"url": socket_url("source"), "settings": settings}, "destinations": destinations}
 
 
 def link_socket(server: Highwater, name: str, database: Postgres | Database) -> None:
@@ -140,6 +151,10 @@ class SiteWith[Origin: PostgresSource | MySqlSource]:
         self.server.environment |= variables
         self.settings += f"worker.allowed_env = {json.dumps(list(variables))}\n"
 
+    def allow_urls(self, *urls: str) -> None:
+        """Sets the addresses to which the server may connect, from the next start on."""
+        self.settings += f"worker.allowed_urls = {json.dumps(urls)}\n"
+
     def add_database(self, name: str) -> Target:
         """Starts a further PostgreSQL database, and links its socket."""
         database = Target("postgres", self.server.folder, self.cleanup, name)
@@ -164,6 +179,18 @@ class SiteWith[Origin: PostgresSource | MySqlSource]:
         """Waits until a pipeline's sink has all committed changes and all due snapshots."""
         self.server.barrier(source)
         self.server.wait_for_sink(f"{source}-sink", source)
+
+    def deliver(self, destinations: Iterable[str]) -> None:
+        """Waits until these destinations of the pipeline TRAIL have all committed changes."""
+        self.server.barrier(TRAIL)
+        end = self.server.end_offset(TRAIL)
+        for name in destinations:
+            self.server.wait_for_offset(sink_of(name), end)
+
+    def stop_destinations(self, destinations: Iterable[str]) -> None:
+        """Stops these destinations of the pipeline TRAIL, so that later changes wait in the trail."""
+        for name in destinations:
+            self.server.stop_connector(sink_of(name))
 
     def save(self, fixture: Path, *members: str) -> None:
         """Writes the data folder of the stopped or killed server, a dump of the target, and further files."""
