@@ -6,6 +6,7 @@ The fixture is a data folder, and a dump of the promoted database, in which an a
 # suite: part=released/data/promoted full
 
 import json
+import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -22,6 +23,7 @@ from testing.released.pipelines.site import (
     rows_read,
     sink_of,
     socket_url,
+    start_server,
     stored_pipeline,
 )
 from testing.released.sinks import TRAIL
@@ -55,8 +57,10 @@ def check(release: Path) -> Iterator[str]:
         again = all_tables_file({"again": STAGING | {"overwrite": True}, "hook": webhook("hook")})
         yield from require_text("another destination", "allow-overwrite", plan(site, again))
 
-        # Without the pipeline's record, only the marker in the database protects it.
-        server.cli("pipeline", "delete", TRAIL, "--yes")
+        # A server without the data folder has only the marker in the database.
+        server.stop()
+        shutil.rmtree(server.data)
+        start_server(server, site.settings)
         yield from require_text("another pipeline", "allow-overwrite", plan(site, again | {"name": "other"}))
         yield from compare("promoted rows", ["2 hidden", "3 own"], site.target.rows("id, note", "orders ORDER BY id"))
         server.stop()

@@ -64,7 +64,7 @@ class Destinations:
 
     def file(self, *further_masks: str) -> Json:
         """Returns the pipeline file. It masks customers.card and the further columns, except for `masked`."""
-        holding = {
+        holding: Json = {
             "sink": {"url": socket_url("target"), "audit": False},
             LAKE: LAKE_DESTINATION | {"audit": False},
             "copy": webhook("copy") | {"mode": "copy"},
