@@ -77,6 +77,14 @@ impl Changes {
         self.tables.get(table) == Some(&Extent::Whole)
     }
 
+    /// Returns the number of a table's rows that were added by their keys.
+    pub fn count(&self, table: &TableName) -> usize {
+        match self.tables.get(table) {
+            Some(Extent::Rows(rows)) => rows.keys.len(),
+            Some(Extent::Whole) | None => 0,
+        }
+    }
+
     /// Returns the greatest effect on a table's rows, or `None` if the table is unchanged.
     pub fn effect(&self, table: &TableName) -> Option<RowEffect> {
         match self.tables.get(table)? {

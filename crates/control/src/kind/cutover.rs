@@ -97,6 +97,9 @@ pub struct Marker {
     /// Whether the target is promoted, so that the source stays the live database.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_promotion: bool,
+    /// Whether the target was completed with more of the schema than its sink copies.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_schema_raised: bool,
 }
 
 impl Marker {
@@ -118,6 +121,7 @@ impl Marker {
             relocation: None,
             lost_source: None,
             is_promotion: false,
+            is_schema_raised: false,
         }
     }
 
@@ -230,6 +234,12 @@ pub trait CutoverTarget {
 
     /// Limits the following steps to the tables that the sink selects.
     fn narrow(&mut self, _narrowing: Narrowing) {}
+
+    /// Returns the pipeline as if its sink copied the whole schema. Returns `None` if it does so already,
+    /// or cannot.
+    fn with_full_schema(&self, _pipeline: &Pipeline) -> Option<Pipeline> {
+        None
+    }
 
     /// Returns the steps of `--check`, if the target has them.
     fn rehearsal(&mut self) -> Option<&mut dyn RehearsalTarget> {

@@ -50,7 +50,7 @@ pub trait RehearsalTarget {
     /// Reads the record of a sink's last rehearsal.
     async fn last_rehearsal(&mut self, sink: &str) -> Result<Option<Rehearsal>, CommandError>;
 
-    /// Replaces or deletes that record.
+    /// Replaces or deletes that record. Its deletion ends the recording of others' writes to the target.
     async fn store_rehearsal(
         &mut self,
         sink: &str,
@@ -63,7 +63,8 @@ pub trait RehearsalTarget {
     /// Lists the source's unlogged tables, which cannot be equal before the writes have stopped.
     async fn unlogged_tables(&mut self) -> Result<Vec<TableName>, CommandError>;
 
-    /// Adds those of `all` tables that may have changed without a record in the trail.
+    /// Adds the rows of `all` tables that may have changed, in either database, without a record in the
+    /// trail. `changes` must have those with a record.
     async fn add_unrecorded(
         &mut self,
         pipeline: &Pipeline,
@@ -78,7 +79,8 @@ pub trait RehearsalTarget {
     }
 
     /// Does the part of [`CutoverTarget::complete`](super::CutoverTarget::complete) that is possible
-    /// under writes. Returns the error of each step that has failed.
+    /// under writes. Returns the error of each step that has failed. Unless `options` has changes, it also
+    /// begins to record others' writes to the target.
     async fn rehearse(
         &mut self,
         pipeline: &Pipeline,

@@ -164,7 +164,10 @@ impl CutoverRun<'_> {
                 self.stop_connector(&pipeline.source.name).await
             }
             FallbackStep::ApplyTrail => self.apply_trail(pipeline).await,
-            FallbackStep::Fence => self.fence(pipeline, marker).await,
+            FallbackStep::Fence => {
+                self.fence(pipeline, marker).await?;
+                self.forget_rehearsal(pipeline).await
+            }
             FallbackStep::SkipSequences => {
                 self.announce(marker, CutoverStage::Switching).await?;
                 self.fallback_target()?.skip_sequences(pipeline, marker.offset).await

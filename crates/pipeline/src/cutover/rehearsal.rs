@@ -1,7 +1,8 @@
 //! `highwater cutover --check`, and the use that a later cut-over makes of it.
 //!
 //! A comparison that begins after the target has reached an offset proves every row equal that no
-//! later record changes. The cut-over therefore compares only the rows of those records.
+//! later record changes, and that nobody else writes in the target. The target records such writes, so
+//! the cut-over compares only those two sets of rows.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -184,12 +185,10 @@ impl CutoverRun<'_> {
         let Some(last) = target.last_rehearsal(&pipeline.sink.name).await? else { return Ok(None) };
         let changes = self.changes_since(pipeline, &last, offset, all).await?;
         if changes.is_some() {
-            self.log.warn(&format!(
-                "only the changes since the rehearsal {} ago are compared, so other people's writes to \
-                 the target since then go unchecked, as do writes that bypass the source's log; \
-                 --verify-all compares everything",
-                duration(now().abs_diff(last.ended_at).max(1) as f64)
-            ));
+            let age = duration(now().abs_diff(last.ended_at).max(1) as f64);
+            let result =
+                format!("{age} ago; the rows written since, in either database, are compared");
+            self.log.say("rehearsal", &result);
         }
         Ok(changes)
     }

@@ -3,6 +3,7 @@
 use super::changes::DdlChange;
 use super::model::{Omission, Reason};
 use crate::shared::record::TableName;
+use crate::shared::sql::bookkeeping::WATCH_PREFIX;
 
 const HEADER: &str = "\n--\n-- Name: ";
 const TRAILER: &str = "\n--\n-- PostgreSQL database dump complete";
@@ -156,6 +157,10 @@ pub(super) fn parse(dump: &str) -> Vec<DumpEntry> {
         let Some((kind, rest)) = rest.split_once("; Schema: ") else { continue };
         let schema = rest.rsplit_once("; Owner: ").map_or(rest, |(schema, _)| schema);
         let mut sql = body.trim();
+        // The source may be the target of another pipeline's rehearsal.
+        if name.contains(WATCH_PREFIX) {
+            continue;
+        }
 
         // Settings for the next object follow the statement.
         while let Some((before, _)) =

@@ -231,6 +231,7 @@ impl<'a> PartitionChanges<'a> {
         block(&format!(
             "LOCK {root};
              IF EXISTS (SELECT FROM pg_partition_tree({oid}) JOIN (SELECT tgrelid, tgenabled FROM pg_trigger
+                     WHERE tgname NOT LIKE 'highwater_watch_%'
                      UNION ALL SELECT ev_class, ev_enabled FROM pg_rewrite) actions ON tgrelid = relid
                  WHERE tgenabled::text IN ('A',
                      CASE current_setting('session_replication_role') WHEN 'replica' THEN 'R' ELSE 'O' END))

@@ -37,6 +37,7 @@ use crate::checks::plan::registrations::written_tables;
 use crate::checks::plan::schema::{SchemaCopySteps, counter_statements, shape_of};
 use crate::checks::stored::config::{LEVEL, configure_comparison};
 use crate::checks::stored::marker;
+use crate::checks::stored::watch::Watch;
 use crate::definitions::{Omission, Reason, Stage};
 use crate::shared::record::{self, source_table};
 
@@ -92,6 +93,10 @@ impl PromotionTarget for SqlPromotion<'_> {
         is_sink_stopped: bool,
     ) -> Result<Vec<Rejected>> {
         let stage = if is_sink_stopped { Stage::Cutover } else { Stage::CaughtUp };
+        if is_sink_stopped {
+            Watch::of(&pipeline.sink.name).remove(self.target.address(), self.timeout).await?;
+        }
+
         let rejected = match &self.source {
             PromotionSource::Database(source) => {
                 let mut cutover = self.to_cutover(Endpoint::clone(source), narrowing);

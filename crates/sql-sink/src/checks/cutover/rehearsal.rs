@@ -1,5 +1,6 @@
 //! The steps of `highwater cutover --check`, and the changes that a trail does not show.
 
+mod other_writes;
 mod remaining;
 
 use std::collections::BTreeSet;
@@ -22,6 +23,7 @@ use crate::checks::plan::schema::{SchemaCopySteps, failed};
 use crate::checks::plan::target_checks::unlogged_tables;
 use crate::checks::stored::config::configure_comparison;
 use crate::checks::stored::marker;
+use crate::checks::stored::watch::Watch;
 use crate::checks::verify::access::record_privileges;
 use crate::definitions::{Omission, Reason};
 use crate::shared::sql::bookkeeping::SingleRow;
@@ -40,12 +42,14 @@ impl RehearsalTarget for SqlCutover<'_> {
         rehearsal: Option<&Rehearsal>,
     ) -> Result<(), CommandError> {
         if let Some(rehearsal) = rehearsal {
-            marker::store_row(&self.target, SingleRow::Rehearsal, sink, rehearsal).await?;
-        } else if self.last_rehearsal(sink).await?.is_some() {
+            return marker::store_row(&self.target, SingleRow::Rehearsal, sink, rehearsal).await;
+        }
+
+        if self.last_rehearsal(sink).await?.is_some() {
             let sql = marker::deletion(self.target.engine, SingleRow::Rehearsal, sink);
             self.target.connect_writable(self.timeout).await?.rows(&sql).await?;
         }
-        Ok(())
+        Watch::of(sink).remove(self.target.address(), self.timeout).await
     }
 
     async fn constraints(&mut self) -> Result<Vec<String>, CommandError> {
@@ -64,31 +68,12 @@ impl RehearsalTarget for SqlCutover<'_> {
         all: &[Listed],
         changes: &mut Changes,
     ) -> Result<(), CommandError> {
-        let mut source = self.connect_source().await?;
-        let tables = selected(&pipeline.source.config, all)?;
-        if source.engine == Engine::MySql {
-            return add_cascades(&mut source, &tables, changes).await;
-        }
+        self.add_unlogged_changes(pipeline, all, changes).await?;
 
-        let name = publication(pipeline);
-        let sql = format!(
-            "SELECT schemaname, tablename FROM pg_publication_tables WHERE pubname = {}",
-            source.engine.literal(name)
-        );
-        let published = BTreeSet::from_iter(table_names(&mut source, &sql).await?);
-        let mut unrecorded = self.unlogged_tables().await?;
-        unrecorded.extend(source.partly_published(name).await?);
-
-        // The trail misses changes of a table that is unlogged, partly published or not published.
-        for table in tables.iter().filter(|table| !table.is_partitioned) {
-            let lineage = || table.ancestors.iter().chain([&table.name]);
-            if lineage().any(|name| unrecorded.contains(name))
-                || !lineage().any(|name| published.contains(name))
-            {
-                changes.add_table(&table.name);
-            }
-        }
-        Ok(())
+        let mut options = CopyOptions::default();
+        configure_comparison(&pipeline.sink, &mut options);
+        let captured = self.captured(pipeline, all, &options).await?;
+        self.add_other_writes(&pipeline.sink.name, captured.scope(), changes).await
     }
 
     async fn estimate_remaining(&mut self, pipeline: &Pipeline) -> Result<Duration, CommandError> {
@@ -109,6 +94,10 @@ impl RehearsalTarget for SqlCutover<'_> {
         configure_comparison(&pipeline.sink, options);
         let captured = self.captured(pipeline, all, options).await?;
         let scope = captured.scope();
+        if options.changes.is_none() {
+            self.watch_copies(&pipeline.sink.name, scope).await?;
+        }
+
         let mut sessions = CutoverSessions {
             source: self.connect_source().await?,
             target: self.connect_target().await?,
@@ -158,6 +147,40 @@ impl RehearsalTarget for SqlCutover<'_> {
 }
 
 impl SqlCutover<'_> {
+    /// Adds those of `all` tables that may have changed in the source without a record in the trail.
+    async fn add_unlogged_changes(
+        &mut self,
+        pipeline: &Pipeline,
+        all: &[Listed],
+        changes: &mut Changes,
+    ) -> Result<(), CommandError> {
+        let mut source = self.connect_source().await?;
+        let tables = selected(&pipeline.source.config, all)?;
+        if source.engine == Engine::MySql {
+            return add_cascades(&mut source, &tables, changes).await;
+        }
+
+        let name = publication(pipeline);
+        let sql = format!(
+            "SELECT schemaname, tablename FROM pg_publication_tables WHERE pubname = {}",
+            source.engine.literal(name)
+        );
+        let published = BTreeSet::from_iter(table_names(&mut source, &sql).await?);
+        let mut unrecorded = self.unlogged_tables().await?;
+        unrecorded.extend(source.partly_published(name).await?);
+
+        // The trail misses changes of a table that is unlogged, partly published or not published.
+        for table in tables.iter().filter(|table| !table.is_partitioned) {
+            let lineage = || table.ancestors.iter().chain([&table.name]);
+            if lineage().any(|name| unrecorded.contains(name))
+                || !lineage().any(|name| published.contains(name))
+            {
+                changes.add_table(&table.name);
+            }
+        }
+        Ok(())
+    }
+
     /// Alters the MySQL tables that the pause would otherwise have to rebuild. Returns the failures.
     async fn rebuild_tables(&self, pipeline: &Pipeline) -> Result<Vec<Difference>, CommandError> {
         if [self.source.engine, self.target.engine] != [Engine::MySql; 2] {
@@ -256,16 +279,16 @@ async fn table_names(database: &mut Database, sql: &str) -> Result<Vec<TableName
 
 /// Adds the tables in which a foreign key's action may have changed rows. MySQL does not log those.
 async fn add_cascades(
-    source: &mut Database,
+    database: &mut Database,
     tables: &[Listed],
     changes: &mut Changes,
 ) -> Result<(), CommandError> {
     let captured: Vec<_> = tables.iter().map(|table| table.name.clone()).collect();
-    let keys = source.foreign_keys(&captured).await?;
+    let keys = database.foreign_keys(&captured).await?;
     let sql = "SELECT constraint_schema, table_name, constraint_name, delete_rule \
                FROM information_schema.referential_constraints \
                WHERE constraint_schema = DATABASE() AND update_rule IN ('RESTRICT', 'NO ACTION')";
-    let rules = source.rows(sql).await?;
+    let rules = database.rows(sql).await?;
 
     // `rules` has the delete rule of each key that has no action for updates. A key may have acted if
     // its parent is not captured, or has had a change that triggers the action.

@@ -103,7 +103,7 @@ const POSTGRES: &str = "WITH named AS (SELECT c.oid AS id FROM json_array_elemen
                 WHERE k.conparentid = 0)
             WHEN tgenabled <> 'O' THEN format('ALTER TABLE %s ENABLE TRIGGER %I', name, tgname)
             WHEN tgparentid = 0 THEN format('DROP TRIGGER %I ON %s', tgname, name) END
-        FROM tables JOIN pg_catalog.pg_trigger ON tgrelid = id AND tgenabled <> 'D'
+        FROM tables JOIN pg_catalog.pg_trigger ON tgrelid = id AND tgenabled <> 'D' AND tgname NOT LIKE 'highwater_watch_%'
         LEFT JOIN pg_catalog.pg_constraint k ON k.oid = tgconstraint
     UNION ALL SELECT CASE ev_enabled WHEN 'O' THEN 'link' ELSE 'firing' END, format('rule %I of %s', rulename, name),
         CASE ev_enabled WHEN 'O' THEN format('DROP RULE %I ON %s', rulename, name)
@@ -372,7 +372,7 @@ async fn mysql_features(
             ),
             format!(
                 "SELECT 'firing', event_object_table, trigger_name FROM information_schema.triggers
-                 WHERE event_object_schema = {name}"
+                 WHERE event_object_schema = {name} AND trigger_name NOT LIKE 'highwater_watch_%'"
             ),
             format!(
                 "SELECT 'link', table_name, referenced_table_name FROM information_schema.key_column_usage

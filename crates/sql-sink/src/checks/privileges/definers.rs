@@ -23,11 +23,13 @@ const OBJECTS: [&str; 3] = [
     "SELECT 'VIEW', table_name, definer, CONCAT('view ', table_name), '', collation_connection FROM information_schema.views
      WHERE table_schema = DATABASE() ORDER BY 2",
     "SELECT 'TRIGGER', trigger_name, definer, CONCAT('the triggers of ', event_object_table), database_collation, collation_connection
-     FROM information_schema.triggers WHERE trigger_schema = DATABASE() ORDER BY event_object_table, action_order, trigger_name",
+     FROM information_schema.triggers WHERE trigger_schema = DATABASE() AND trigger_name NOT LIKE 'highwater_watch_%'
+     ORDER BY event_object_table, action_order, trigger_name",
 ];
 
 const TRIGGER_DEFINERS: &str = "SELECT trigger_schema, event_object_table, definer
-    FROM information_schema.triggers WHERE trigger_schema = DATABASE() AND definer <> '' ORDER BY action_order";
+    FROM information_schema.triggers WHERE trigger_schema = DATABASE() AND definer <> ''
+    AND trigger_name NOT LIKE 'highwater_watch_%' ORDER BY action_order";
 
 struct DefinedObject {
     keyword: String,

@@ -3,6 +3,7 @@
 //! This file describes a sink by its URL, and removes its bookkeeping. `config` reads its settings, and
 //! `description` reports them. The others read or write rows of `highwater_tables`: `stored_copies` the
 //! tables' states, `marker` a cut-over's progress, `rules` what a pipeline hides, and `document` any JSON.
+//! `watch` records others' writes to the copies.
 
 pub(crate) mod config;
 pub(crate) mod description;
@@ -10,6 +11,7 @@ pub(crate) mod document;
 pub(crate) mod marker;
 pub(crate) mod rules;
 pub(crate) mod stored_copies;
+pub(crate) mod watch;
 
 use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT, unusable_login};
 use highwater_control::error::CommandError;
@@ -83,6 +85,7 @@ pub(crate) async fn forget_at(sink: &str, address: &Address) -> Result<(), Comma
         return Ok(());
     }
 
+    watch::Watch::of(sink).remove(address, STATEMENT_TIMEOUT).await?;
     let mut writer = WritableSession::connect(address, "target", STATEMENT_TIMEOUT).await?;
     let name = reader.engine.literal(sink);
     // An interrupted direct copy leaves its table without the primary key.

@@ -41,6 +41,7 @@ use super::store::CreationRecords;
 use crate::error::Result;
 use crate::shared::record::TableName;
 use crate::shared::settings::CopyLevel;
+use crate::shared::sql::bookkeeping::WATCH_PREFIX;
 use crate::shared::types::Engine;
 
 /// The definitions of one database.
@@ -148,6 +149,7 @@ impl DefinitionSurvey {
             Engine::MySql => mysql::read(&mut reader, names, &self.extent.default_schema).await?,
         };
         inventory.items.retain(|it| !it.root.as_ref().is_some_and(|it| is_bookkeeping(&it.table)));
+        inventory.items.retain(|it| !it.name.contains(WATCH_PREFIX));
         if self.engine == Engine::Postgres {
             vendor::mark(session, &mut inventory.items).await.map_err(unreadable_catalog)?;
         }

@@ -292,7 +292,7 @@ pub(super) async fn others(reader: &mut CatalogSession<'_>) -> Result<Vec<OtherO
         "SELECT LOWER(table_type), table_name, '', DATABASE() FROM information_schema.tables
          WHERE table_schema = DATABASE() AND table_type IN ('VIEW', 'SEQUENCE') ORDER BY 1, 2",
         "SELECT 'trigger', trigger_name, event_object_table, DATABASE() FROM information_schema.triggers
-         WHERE trigger_schema = DATABASE() ORDER BY event_object_table, action_order",
+         WHERE trigger_schema = DATABASE() AND trigger_name NOT LIKE 'highwater_watch_%' ORDER BY event_object_table, action_order",
         "SELECT 'event', event_name, '', DATABASE() FROM information_schema.events WHERE event_schema = DATABASE()",
     ];
 

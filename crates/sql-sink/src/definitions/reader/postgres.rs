@@ -247,11 +247,11 @@ pub(super) async fn others(reader: &mut CatalogSession<'_>) -> Result<Vec<OtherO
         UNION ALL
         SELECT CASE prokind WHEN 'p' THEN 'procedure' WHEN 'a' THEN 'aggregate' ELSE 'function' END,
             format('%I.%I', nspname, proname), NULL, CASE WHEN prokind <> 'a' THEN pg_get_functiondef(o.oid) END
-        FROM pg_proc o JOIN pg_namespace n ON n.oid = pronamespace WHERE {functions}
+        FROM pg_proc o JOIN pg_namespace n ON n.oid = pronamespace WHERE {functions} AND proname NOT LIKE 'highwater_watch_%'
         UNION ALL
         SELECT kind, name || ' of ' || relation::regclass, {table}, definition FROM (
             SELECT 'trigger' AS kind, tgname AS name, tgrelid AS relation, pg_get_triggerdef(oid) AS definition
-            FROM pg_trigger WHERE NOT tgisinternal AND tgparentid = 0
+            FROM pg_trigger WHERE NOT tgisinternal AND tgparentid = 0 AND tgname NOT LIKE 'highwater_watch_%'
             UNION ALL SELECT 'index', i.relname, indrelid, pg_get_indexdef(indexrelid)
             FROM pg_index JOIN pg_class i ON i.oid = indexrelid JOIN pg_class p ON p.oid = indrelid
             WHERE p.relispartition AND NOT i.relispartition

@@ -79,6 +79,9 @@ impl MySql {
             .execute(&format!("{SESSION}, foreign_key_checks = {checks}"))
             .await
             .map_err(classified)?;
+        // A rehearsal's triggers record the writes of every session without this variable.
+        let sql = format!("SET @highwater_sink = {}", literal(&settings.connector));
+        connection.execute(&sql).await.map_err(classified)?;
         let sql = format!(
             "SELECT @@max_allowed_packet, @@lower_case_table_names, VERSION(), GET_LOCK({}, 0)",
             literal(owner)

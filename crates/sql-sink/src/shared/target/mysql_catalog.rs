@@ -47,7 +47,8 @@ fn own_rows(view: &str, name: &TableName) -> String {
 fn own_triggers(name: &TableName) -> String {
     let [schema, table] = literals(name);
     format!(
-        "information_schema.triggers WHERE event_object_schema = {schema} AND event_object_table = {table}"
+        "information_schema.triggers WHERE event_object_schema = {schema} AND event_object_table = {table}
+         AND trigger_name NOT LIKE 'highwater_watch_%'"
     )
 }
 

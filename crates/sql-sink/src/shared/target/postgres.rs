@@ -47,6 +47,7 @@ pub(super) struct Postgres {
 /// `is_local` is true. Each ends with a semicolon.
 fn configuration(
     common: &SessionSettings,
+    sink: &str,
     owner: &str,
     is_replica: bool,
     is_local: bool,
@@ -60,6 +61,8 @@ fn configuration(
     let mut settings = vec![format!("{isolation} = 'read committed'")];
     settings.extend(SETTINGS.map(String::from));
     settings.push(format!("application_name = {}", literal(owner)));
+    // A rehearsal's triggers record the writes of every session without this setting.
+    settings.push(format!("highwater.sink = {}", literal(sink)));
     if is_replica {
         // Supabase allows SET, but not set_config.
         settings.push("session_replication_role = replica".to_owned());
@@ -97,7 +100,8 @@ impl Postgres {
         // Before version 15, only a superuser may set it, but it can be the default of any user.
         let is_replica =
             !settings.checks_foreign_keys && !session.query(IS_ORIGIN).await?.is_empty();
-        let configuration = configuration(&common, owner, is_replica, pooler.is_some());
+        let configuration =
+            configuration(&common, &settings.connector, owner, is_replica, pooler.is_some());
 
         match pooler {
             Some(pooler) => session.use_pooler(configuration + &pooler.set_search_path).await?,

@@ -64,7 +64,8 @@ fn coupling() -> String {
          ELSE (SELECT coalesce(max(CASE WHEN NOT tgisinternal THEN 3
                  WHEN tgfoid::regproc::text ~ 'RI_FKey_(cascade|set)' THEN 2
                  WHEN tgfoid::regproc::text ~ 'RI_FKey_|unique_key_recheck' THEN 1 ELSE 3 END), 0)
-             FROM pg_catalog.pg_trigger WHERE tgrelid = ANY {TREE} AND tgenabled::text IN {ENABLED}) END"
+             FROM pg_catalog.pg_trigger WHERE tgrelid = ANY {TREE} AND tgenabled::text IN {ENABLED}
+                 AND tgname NOT LIKE 'highwater_watch_%') END"
     )
 }
 

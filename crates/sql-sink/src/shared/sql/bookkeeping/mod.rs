@@ -28,6 +28,10 @@ pub(crate) const TABLES: &str = "highwater_tables";
 /// The table of the checkpoints.
 pub(crate) const OFFSETS: &str = "highwater_offsets";
 
+/// The start of the names of the triggers, and of their function, with which a rehearsal records others'
+/// writes. They never act on the sink's writes, and are no part of the schema.
+pub(crate) const WATCH_PREFIX: &str = "highwater_watch_";
+
 /// The most bytes in one part of a long note. MySQL's `text` type holds 65,535.
 const PART_BYTES: usize = 60_000;
 
@@ -122,6 +126,8 @@ pub(crate) enum Document {
     Standby,
     /// The foreign keys, triggers and rules that were dropped in the old database.
     Triggers,
+    /// The copies in which a rehearsal records others' writes.
+    Watch,
 }
 
 /// A set of notes whose keys have the same beginning.
@@ -138,6 +144,8 @@ pub(crate) enum RowGroup<'a> {
     WaitingRowsOf(&'a IdDigest),
     Document(Document),
     Emptied,
+    /// The keys of the rows that others have written since a rehearsal. Only triggers write them.
+    Written,
 }
 
 /// The id of a source table or a topic partition, as 32 hexadecimal digits.
@@ -201,8 +209,8 @@ impl SingleRow {
 }
 
 impl Document {
-    const ALL: [Self; 5] =
-        [Self::Extensions, Self::Grants, Self::Names, Self::Standby, Self::Triggers];
+    const ALL: [Self; 6] =
+        [Self::Extensions, Self::Grants, Self::Names, Self::Standby, Self::Triggers, Self::Watch];
 
     const fn name(self) -> &'static str {
         match self {
@@ -211,6 +219,7 @@ impl Document {
             Self::Names => "names",
             Self::Standby => "standby",
             Self::Triggers => "triggers",
+            Self::Watch => "watch",
         }
     }
 }
@@ -229,6 +238,7 @@ impl RowGroup<'_> {
             Self::WaitingRowsOf(IdDigest(partition)) => format!("!{partition}."),
             Self::Document(document) => format!("={}.", document.name()),
             Self::Emptied => "=emptied.".to_owned(),
+            Self::Written => "=written.".to_owned(),
         }
     }
 
