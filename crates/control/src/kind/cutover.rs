@@ -329,7 +329,7 @@ pub trait CutoverTarget {
         Ok(Vec::new())
     }
 
-    /// Warns of definitions that the source may hide from its user.
+    /// Warns of the definitions that [`Self::differences`] cannot compare.
     async fn warn_of_hidden_definitions(&mut self, pipeline: &Pipeline)
     -> Result<(), CommandError>;
 

@@ -60,7 +60,8 @@ pub async fn refuse_by_hand(
     };
     let sink = pipeline.as_ref().map(|pipeline| &pipeline.sink);
     if let Some(sink) = sink {
-        for filter in decision::judge_shape(sink, options)? {
+        decision::refuse_shape(sink, options)?;
+        for filter in decision::filters(sink)? {
             operator.warn(&safe(filter.text()));
         }
     }

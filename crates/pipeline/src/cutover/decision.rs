@@ -50,17 +50,25 @@ pub(super) fn refuse_fallback(
     Ok(())
 }
 
-/// Fails if the sink changes values or names. Returns a difference for each of its row filters.
-pub(super) fn judge_shape(
-    sink: &Connector,
-    options: &CutoverOptions,
-) -> Result<Vec<Difference>, CommandError> {
-    let name = &sink.name;
-    let spec = ShapeSpec::parse(sink.config[shape::SETTING].as_str().unwrap_or_default());
-    let spec = spec.map_err(|cause| {
-        refused(&format!("the shape of destination {name} cannot be read: {cause}"), "correct it")
-    })?;
+/// Returns true if the cut-over creates the whole schema, whatever the sink's level.
+pub(super) fn may_raise_schema(pipeline: &Pipeline, marker: Option<&Marker>) -> bool {
+    // A way back has the level with which its source was completed. That source may lack the privileges
+    // of the old database, which the full level would then revoke.
+    !is_way_back(pipeline) && marker.is_none_or(|it| !it.was_done || it.is_schema_raised)
+}
 
+fn shape_of(sink: &Connector) -> Result<ShapeSpec, CommandError> {
+    let spec = ShapeSpec::parse(sink.config[shape::SETTING].as_str().unwrap_or_default());
+    spec.map_err(|cause| {
+        let what = format!("the shape of destination {} cannot be read: {cause}", sink.name);
+        refused(&what, "correct it")
+    })
+}
+
+/// Fails if the sink changes values or names.
+pub(super) fn refuse_shape(sink: &Connector, options: &CutoverOptions) -> Result<(), CommandError> {
+    let name = &sink.name;
+    let spec = shape_of(sink)?;
     let obstacles = [
         (spec.holds_new(), "new: hold", "only the reviewed tables and columns"),
         (spec.has_masks(), "mask", "masked values"),
@@ -76,10 +84,15 @@ pub(super) fn judge_shape(
             format!("destination {name} filters rows, so --reverse could overwrite the others");
         return Err(refused(&what, "omit --reverse"));
     }
+    Ok(())
+}
 
+/// Returns a difference for each of the sink's row filters.
+pub(super) fn filters(sink: &Connector) -> Result<Vec<Difference>, CommandError> {
+    let spec = shape_of(sink)?;
     let filters = spec.0.iter().filter_map(|(table, rules)| {
         let effect = format!("leaves the target only the rows where {}", rules.filter()?);
-        Some(Difference::new(&format!("filter of {table}"), &effect, Impact::Minor))
+        Some(Difference::new(&format!("filter of {table}"), &effect, Impact::Essential))
     });
     Ok(filters.collect())
 }

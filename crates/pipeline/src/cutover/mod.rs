@@ -73,7 +73,7 @@ pub struct CutoverOptions {
     pub reverse: bool,
     /// Whether to remove the pipeline of a completed cut-over.
     pub finish: bool,
-    /// Whether any note or rejected definition refuses the cut-over.
+    /// Whether a difference that changes no result, such as a missing index, refuses the cut-over too.
     pub strict: bool,
     /// Whether to succeed although the target rejects essential definitions.
     pub accept_rejected: bool,
@@ -183,6 +183,7 @@ impl<'a> Cutover<'a> {
             source,
             target_label: target.label(),
             databases,
+            is_schema_raised: false,
             log,
         };
         Ok((run, connectors, pipelines))
@@ -199,6 +200,8 @@ struct CutoverRun<'a> {
     /// The name under which the server records the target.
     target_label: String,
     databases: Box<dyn CutoverTarget + 'a>,
+    /// Whether the target gets more of the schema than its sink copies.
+    is_schema_raised: bool,
     log: &'a CutoverLog<'a>,
 }
 
@@ -252,8 +255,16 @@ impl CutoverRun<'_> {
     ) -> Result<CutoverReport, CommandError> {
         let is_live = marker.as_ref().is_some_and(Marker::is_final);
         if !is_live {
-            self.log.settle(&decision::judge_shape(&pipeline.sink, &self.options)?)?;
+            decision::refuse_shape(&pipeline.sink, &self.options)?;
         }
+
+        // The sink keeps its settings. Only this command's steps see the higher level.
+        let mut raised = None;
+        if decision::may_raise_schema(pipeline, marker.as_ref()) {
+            raised = self.databases.with_full_schema(pipeline);
+        }
+        self.is_schema_raised = raised.is_some();
+        let pipeline = raised.as_ref().unwrap_or(pipeline);
         if decision::is_way_back(pipeline) {
             self.require_new_database(pipeline).await?;
         }

@@ -355,7 +355,7 @@ impl PromotionRun<'_> {
             self.target.prepare(pipeline, narrowing, &mut options, is_sink_stopped).await?;
         if !decision::tolerates(&rejected.iter().collect::<Vec<_>>(), &self.options) {
             let grants = self.target.grants().await?;
-            return Err(rejection_error(&rejected, &grants, &self.options));
+            return Err(rejection_error(&rejected, &grants, "--accept-rejected"));
         }
 
         if is_sink_stopped && !rejected.is_empty() {

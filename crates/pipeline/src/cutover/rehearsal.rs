@@ -85,9 +85,7 @@ impl CutoverRun<'_> {
         }
 
         self.databases.warn_of_hidden_definitions(pipeline).await?;
-        rejected.retain(|object| object.is_essential);
-        obstacles.extend(self.refuse_rejected(&rejected).await.err());
-        obstacles.extend(self.refuse_differences(pipeline, false, &rejected).await.err());
+        obstacles.extend(self.refuse_incomplete(pipeline, false, &rejected).await.err());
         obstacles.extend(Box::pin(self.plan_sequel(pipeline)).await.err());
 
         obstacles.dedup_by(|second, first| first.what == second.what);

@@ -220,6 +220,7 @@ impl CutoverRun<'_> {
             source,
             target_label: target.label(),
             databases,
+            is_schema_raised: false,
             log,
         };
         if back.databases.markers().await?.iter().any(|it| it.sink == pipeline.sink.name) {

@@ -9,7 +9,7 @@ use highwater_control::kind::{Marker, Rejected, refused};
 use highwater_control::remedy::RETRY;
 use highwater_control::selection::narrow_comparison;
 use highwater_control::server::Server;
-use highwater_control::text::indented;
+use highwater_control::text::{indented, shell_word};
 use highwater_verify::{CopyOptions, Listed, NoteKind, Options};
 
 use super::{CutoverOptions, CutoverRun, decision};
@@ -27,7 +27,7 @@ impl CutoverRun<'_> {
         self.refuse_changes(pipeline, marker).await?;
         let is_live = marker.is_final();
         // The source's definitions could replace those of a live target.
-        let mut rejected = if is_live {
+        let rejected = if is_live {
             Vec::new()
         } else {
             self.databases.create_definitions(pipeline, false).await?
@@ -43,15 +43,34 @@ impl CutoverRun<'_> {
         self.verify(pipeline, &all, &options, marker.large_objects.is_some() && !is_live).await?;
         self.databases.warn_of_hidden_definitions(pipeline).await?;
 
+        if is_live { Ok(()) } else { self.refuse_incomplete(pipeline, false, &rejected).await }
+    }
+
+    /// Fails if the target lacks `rejected` definitions or differs otherwise, unless the operator has
+    /// accepted that. One error names everything, so that one more run is enough.
+    pub(super) async fn refuse_incomplete(
+        &mut self,
+        pipeline: &Pipeline,
+        is_sink_stopped: bool,
+        rejected: &[Rejected],
+    ) -> Result<(), CommandError> {
         // An object of another kind may depend on one that is created after the sink has stopped.
-        rejected.retain(|object| object.is_essential);
-        self.refuse_rejected(&rejected).await?;
-        if is_live { Ok(()) } else { self.refuse_differences(pipeline, false, &rejected).await }
+        let mut decided = rejected.to_vec();
+        decided.retain(|object| is_sink_stopped || object.is_essential);
+
+        let rejection = self.refuse_rejected(&decided).await;
+        match (rejection, self.refuse_differences(pipeline, is_sink_stopped, rejected).await) {
+            (Err(first), Err(second)) if first.code == second.code => Err(refused(
+                &format!("{}; and {}", first.what, second.what),
+                format!("{}\n{}", first.remedy, second.remedy),
+            )),
+            (first, second) => first.and(second),
+        }
     }
 
     /// Fails if the target differs in a way that the operator has not accepted.
     /// `--accept-rejected` accepts the lack of the `rejected` definitions.
-    pub(super) async fn refuse_differences(
+    async fn refuse_differences(
         &mut self,
         pipeline: &Pipeline,
         is_sink_stopped: bool,
@@ -60,7 +79,8 @@ impl CutoverRun<'_> {
         let all = self.databases.source_tables().await?;
         let options = self.comparison_options(pipeline, &all).await?;
         self.databases.ignore_columns(options);
-        let mut differences = self.databases.differences(pipeline, is_sink_stopped).await?;
+        let mut differences = decision::filters(&pipeline.sink)?;
+        differences.extend(self.databases.differences(pipeline, is_sink_stopped).await?);
         if self.options.accept_rejected {
             differences
                 .retain(|difference| rejected.iter().all(|object| object.name != difference.name));
@@ -102,17 +122,6 @@ impl CutoverRun<'_> {
             return Err(self.source_changed_error(pipeline, "a large object").await);
         }
 
-        for report in &comparison.reports {
-            let hidden = report.ignored_columns.iter();
-            for column in hidden.filter(|name| options.ignores(&report.source, name)) {
-                self.log.warn(&format!(
-                    "the target lacks the values of {}.{column}, which the pipeline excludes or masks. \
-                     If it lacks the column too, add that before the applications start",
-                    report.source
-                ));
-            }
-        }
-
         for note in &comparison.notes {
             self.log.warn(&note.what);
         }
@@ -133,7 +142,10 @@ impl CutoverRun<'_> {
         }
 
         let grants = self.databases.grants().await?;
-        Err(rejection_error(rejected, &grants, &self.options))
+        let blocking = unaccepted.iter().filter(|it| !decision::tolerates(&[**it], &self.options));
+        let flags: Vec<_> =
+            blocking.map(|it| format!("--accept {}", shell_word(&it.name))).collect();
+        Err(rejection_error(rejected, &grants, &flags.join(" ")))
     }
 }
 
@@ -155,17 +167,17 @@ pub(super) async fn visible_comparison(
 }
 
 /// Returns the error for a target that lacks the `rejected` definitions, which `grants` may allow.
+/// `flags` consent to their lack.
 pub(super) fn rejection_error(
     rejected: &[Rejected],
     grants: &[String],
-    options: &CutoverOptions,
+    flags: &str,
 ) -> CommandError {
-    let flag = if options.strict { "replace --strict with" } else { "add" };
     let mut remedy = format!(
-        "fix the cause in the warning above, then {RETRY}. To continue without these objects, {flag} --accept-rejected"
+        "fix the cause in the warning above, then {RETRY}. To continue without these objects, add {flags}"
     );
     if !grants.is_empty() {
-        remedy += ". If a privilege is missing, run this SQL in the target as an administrator\n";
+        remedy += "\nIf a privilege is missing, run this SQL in the target as an administrator\n";
         remedy += &indented(grants);
     }
     refused(&format!("the target rejected {}", names_of(rejected)), remedy)

@@ -74,7 +74,8 @@ impl CutoverRun<'_> {
             }
             SwitchStep::CompleteTarget => {
                 self.announce(marker, CutoverStage::Switching).await?;
-                self.complete_target(pipeline).await.map_err(|error| error.kept(INCOMPLETE))?;
+                let completed = Box::pin(self.complete_target(pipeline, marker)).await;
+                completed.map_err(|error| error.kept(INCOMPLETE))?;
             }
             SwitchStep::Release => {
                 if self.release(marker).await? && !decision::has_sequel(marker) {
@@ -96,6 +97,7 @@ impl CutoverRun<'_> {
 
         let offset = self.catch_up(pipeline).await?;
         let mut marker = self.first_marker(pipeline, offset);
+        marker.is_schema_raised = self.is_schema_raised;
         if let Err(error) = self.run_steps(pipeline, &mut marker).await {
             // A change of the source explains most failures of a step, so it is reported instead.
             let changed = self.refuse_changes(pipeline, &marker).await.err();
@@ -150,11 +152,19 @@ impl CutoverRun<'_> {
         self.databases.store(marker).await
     }
 
-    async fn complete_target(&mut self, pipeline: &Pipeline) -> Result<()> {
+    async fn complete_target(&mut self, pipeline: &Pipeline, marker: &mut Marker) -> Result<()> {
         self.databases.reach_source().await?;
+        if self.is_schema_raised && !marker.is_schema_raised {
+            // An earlier release has prepared the target without its sequences, which need their values.
+            self.databases.create_definitions(pipeline, false).await?;
+            let all = self.databases.source_tables().await?;
+            let mut options = self.comparison_options(pipeline, &all).await?;
+            self.databases.complete(pipeline, &all, &mut options, marker).await?;
+            marker.is_schema_raised = true;
+        }
+
         let rejected = self.databases.create_definitions(pipeline, true).await?;
-        self.refuse_rejected(&rejected).await?;
-        self.refuse_differences(pipeline, true, &rejected).await?;
+        self.refuse_incomplete(pipeline, true, &rejected).await?;
 
         if !rejected.is_empty() {
             self.log.warn(&format!(

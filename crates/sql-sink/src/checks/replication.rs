@@ -447,6 +447,7 @@ impl Target for SqlTarget {
             timeout,
             narrowing: Narrowing::default(),
             ignored: highwater_verify::CopyOptions::default(),
+            uncreated: std::cell::RefCell::default(),
         }))
     }
 

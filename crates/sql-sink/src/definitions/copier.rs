@@ -420,7 +420,9 @@ impl Copier {
         let blocking = self.entries.iter().flatten().filter(|entry| entry.can_block_changes());
         dumped.extend(blocking.map(DumpEntry::key));
         let has_all_columns = !self.selection.has_column_rules;
-        runner.store().set_pipeline(&SchemaCopyState { has_all_columns, dumped, preexisting }).await
+        let is_full = self.is_handing_over && self.settings.schema_copy.level == CopyLevel::Full;
+        let state = SchemaCopyState { has_all_columns, dumped, preexisting, is_full };
+        runner.store().set_pipeline(&state).await
     }
 
     /// Creates the objects that the target still lacks, and returns those that were not created.

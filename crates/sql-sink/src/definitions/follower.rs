@@ -176,6 +176,11 @@ impl Follower {
             return Ok(false);
         }
 
+        // A rehearsal raises the level under the same lock.
+        let mut raised = settings.clone();
+        raised.schema_copy.level = runner.store().level(settings.schema_copy.level).await?;
+        runner.settings = &raised;
+
         let outcome = self.apply(&mut runner, occasion).await;
         runner.unlock().await?;
         let connector = &settings.connector;

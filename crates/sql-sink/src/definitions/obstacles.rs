@@ -111,7 +111,7 @@ impl<'a> Obstacles<'a> {
         name: &TableName,
     ) -> Result<Option<Self>> {
         let mut store = CreationStore { target, connector: &settings.connector };
-        let level = settings.schema_copy.level;
+        let level = store.level(settings.schema_copy.level).await?;
         if level == CopyLevel::None {
             return Ok(None);
         }

@@ -13,6 +13,7 @@ use super::differences::DefinitionLedger;
 use crate::error::Result;
 use crate::shared::evolve::{PreparedTable, TableMapping};
 use crate::shared::record::{TableName, source_table};
+use crate::shared::settings::CopyLevel;
 use crate::shared::sql::bookkeeping::{
     RowContents, RowGroup, RowKey, SingleRow, StoredRow, TABLES, joined_mappings, split_into_parts,
 };
@@ -33,6 +34,18 @@ pub(super) struct SchemaCopyState {
     ///
     /// The names are those of `DumpEntry::replaceable_name`.
     pub(super) preexisting: Option<BTreeSet<String>>,
+    /// Whether a rehearsal or a cut-over has given the tables their full schema. A sink of a lower level
+    /// then keeps it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_full: bool,
+}
+
+impl CreationStore<'_> {
+    /// Returns the level at which the sink keeps its tables.
+    pub(super) async fn level(&mut self, configured: CopyLevel) -> Result<CopyLevel> {
+        let is_raised = configured == CopyLevel::Tables && self.pipeline().await?.is_full;
+        Ok(if is_raised { CopyLevel::Full } else { configured })
+    }
 }
 
 /// A target table that Highwater has created.

@@ -49,7 +49,7 @@ pub(crate) struct PipelineCutoverArguments {
 #[derive(Debug, Args)]
 pub(crate) struct CutoverFlags {
     /// Rehearse while the source is written: list the obstacles, and estimate the pause. A cut-over
-    /// within an hour compares only the rows that have changed since.
+    /// within an hour compares only the rows that have been written since, in either database.
     #[arg(long, conflicts_with_all = ["finish", "apply_changes"])]
     pub(crate) check: bool,
     /// Compare all rows, even after --check.

@@ -184,8 +184,6 @@ impl SqlCutover<'_> {
         for mut fix in plan.fixes.into_iter().chain(plan.unread) {
             if is_full && !is_sink_stopped && self.should_apply(&fix) {
                 fix.difference.impact = Impact::Pending;
-            } else if !is_full && !fix.is_more_open {
-                fix.difference.impact = Impact::Minor;
             }
             differences.push(fix.difference);
         }

@@ -44,7 +44,7 @@ struct Column {
 #[derive(Default)]
 pub(super) struct BehaviourFindings {
     pub(super) differences: Vec<Difference>,
-    /// The differences that come with the choice of the target's engine.
+    /// The consequences of objects that the target lacks.
     pub(super) notes: Vec<String>,
 }
 
@@ -83,18 +83,22 @@ pub(super) async fn compare(
     let is_mysql_to_postgres = engines == [Engine::MySql, Engine::Postgres];
     let originals = read(source).await?;
     let existing = read(target).await?;
-    let mut groups = BTreeMap::<String, Vec<String>>::new();
-    let mut note =
-        |what: &str, name: &str| groups.entry(what.to_owned()).or_default().push(name.to_owned());
-    let needs_quotes =
-        "queries must quote these names, because PostgreSQL folds the others to lower case";
+    // One difference covers all columns with the same cause.
+    let mut groups = BTreeMap::<[String; 2], Vec<String>>::new();
+    let mut add =
+        |cause: [String; 2], name: &str| groups.entry(cause).or_default().push(name.to_owned());
+    let needs_quotes = || {
+        ["names with upper case", "need quotes, because PostgreSQL folds the others to lower case"]
+            .map(str::to_owned)
+    };
+    let mut unstamped = Vec::new();
 
     for (table, copy) in copies {
         let Some((columns, target_columns)) = originals.get(table).zip(existing.get(copy)) else {
             continue;
         };
         if is_mysql_to_postgres && copy.table != copy.table.to_ascii_lowercase() {
-            note(needs_quotes, &copy.to_string());
+            add(needs_quotes(), &copy.to_string());
         }
 
         for column in columns {
@@ -111,7 +115,7 @@ pub(super) async fn compare(
                     Impact::Essential,
                 ));
             } else if is_mysql_to_postgres && copied.name != copied.name.to_ascii_lowercase() {
-                note(needs_quotes, &name);
+                add(needs_quotes(), &name);
             }
 
             // Within one engine, the comparison of definitions finds this.
@@ -124,20 +128,25 @@ pub(super) async fn compare(
                 && column.is_set_on_update
                 && !copied.is_set_on_update
             {
-                note(
-                    "the target has no trigger in place of ON UPDATE CURRENT_TIMESTAMP for",
-                    &name,
-                );
+                unstamped.push(name.clone());
             }
 
-            if let Some(what) = comparison_change(column, copied) {
-                note(&what, &name);
+            if let Some(cause) = comparison_change(column, copied) {
+                add(cause, &name);
             }
         }
     }
 
-    findings.notes =
-        groups.iter().map(|(what, names)| format!("{what}: {}", listed(names))).collect();
+    for ([name, what], columns) in groups {
+        let what = format!("{what}: {}", listed(&columns));
+        findings.differences.push(Difference::new(&name, what, Impact::Essential));
+    }
+    if !unstamped.is_empty() {
+        findings.notes.push(format!(
+            "the target has no trigger in place of ON UPDATE CURRENT_TIMESTAMP for: {}",
+            listed(&unstamped)
+        ));
+    }
     Ok(findings)
 }
 
@@ -148,19 +157,16 @@ fn lost_expression(table: &TableName, column: &Column) -> Difference {
     Difference::new(&name, what, Impact::Essential)
 }
 
-/// Describes how the target compares a column's text differently, if it does.
-fn comparison_change(source: &Column, target: &Column) -> Option<String> {
+/// Returns the name and the description of the difference, if the target compares a column's text differently.
+fn comparison_change(source: &Column, target: &Column) -> Option<[String; 2]> {
     let old = &source.collation;
     let new = &target.collation;
-    match (source.ignores_case, target.ignores_case) {
-        (true, false) => Some(
-            "the source's collation ignores case, but searches in the target are exact for"
-                .to_owned(),
-        ),
-        (false, true) => Some("only the target's collation ignores case for".to_owned()),
-        _ if old == new || old.is_empty() || new.is_empty() => None,
-        _ => Some(format!(
-            "collation {new} replaces {old}, and may compare some characters differently, for"
-        )),
-    }
+    let what = match (source.ignores_case, target.ignores_case) {
+        (true, false) => "ignores case, but searches in the target are exact for".to_owned(),
+        (false, true) => "respects case, but searches in the target ignore it for".to_owned(),
+        _ if old == new || old.is_empty() || new.is_empty() => return None,
+        _ => format!("is replaced by {new}, which may compare some characters differently, for"),
+    };
+    let name = if old.is_empty() { "of the source" } else { old };
+    Some([format!("collation {name}"), what])
 }

@@ -2,6 +2,7 @@
 //!
 //! `access` copies owners and privileges, `unlogged` the tables that the trail lacks, and `behaviour`
 //! names what another engine does differently. `unlogged_names` finds the renames that rules have missed.
+//! `omissions` names the tables, columns and objects that the target does not get.
 //!
 //! `steps`, `views` and `large_objects` prepare the target, and
 //! `privileges` and `freezing` build the SQL for administrators. `rehearsal` works while the source is written.
@@ -16,6 +17,7 @@ pub(crate) mod extension_rows;
 mod fallback;
 mod freezing;
 mod large_objects;
+mod omissions;
 mod privileges;
 pub(crate) mod promotion;
 mod rehearsal;
@@ -28,6 +30,8 @@ pub(crate) mod unlogged;
 pub(crate) mod unlogged_names;
 mod views;
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -35,19 +39,20 @@ use highwater_control::connector::{Pipeline, is_set};
 use highwater_control::endpoint::{Endpoint, READ_WRITE_OPTION};
 use highwater_control::error::CommandError;
 use highwater_control::kind::{
-    Comparison, CutoverLog, CutoverTarget, Difference, FallbackTarget, Marker, RehearsalTarget,
-    Rejected, ReversalTarget, TargetCheck,
+    Comparison, CutoverLog, CutoverTarget, Difference, FallbackTarget, Impact, Marker,
+    RehearsalTarget, Rejected, ReversalTarget, TargetCheck,
 };
 use highwater_control::selection::{Narrowing, is_bookkeeping};
 use highwater_verify::{CopyOptions, CounterGap, Database, Engine, Listed, counter_gaps};
 use serde_json::Value;
 
 use super::plan::copies::{TargetCopies, postponed_types};
-use super::plan::schema::SchemaCopySteps;
+use super::plan::schema::{SchemaCopySteps, with_full_level};
 use super::stored::config::{LEVEL, configure_comparison, sink_settings};
 use super::stored::marker;
+use super::verify::definitions::uncompared;
 use super::verify::verifier::compare_scope;
-use crate::definitions::{Omission, Reason, Stage};
+use crate::definitions::{Reason, Stage};
 use crate::shared::settings::ADOPTION;
 
 /// The kinds of object without which the applications' writes would have other effects.
@@ -77,6 +82,8 @@ pub(crate) struct SqlCutover<'a> {
     pub(crate) narrowing: Narrowing,
     /// The columns whose definitions are not compared.
     pub(crate) ignored: CopyOptions,
+    /// The objects that the last run of the copier has left out for good.
+    pub(crate) uncreated: RefCell<Vec<Difference>>,
 }
 
 impl SqlCutover<'_> {
@@ -105,6 +112,15 @@ impl CutoverTarget for SqlCutover<'_> {
 
     fn narrow(&mut self, narrowing: Narrowing) {
         self.narrowing = narrowing;
+    }
+
+    fn with_full_schema(&self, pipeline: &Pipeline) -> Option<Pipeline> {
+        let may_fold =
+            [self.source.engine, self.target.engine] == [Engine::MySql, Engine::Postgres];
+        let mut raised = pipeline.clone();
+        raised.sink.config =
+            with_full_level(&pipeline.source.config, &pipeline.sink.config, may_fold)?;
+        Some(raised)
     }
 
     fn rehearsal(&mut self) -> Option<&mut dyn RehearsalTarget> {
@@ -167,33 +183,26 @@ impl CutoverTarget for SqlCutover<'_> {
 
         let configs = [&pipeline.source.config, &pipeline.sink.config];
         let stage = if is_sink_stopped { Stage::Cutover } else { Stage::CaughtUp };
-        let omissions = match SchemaCopySteps::of(
-            [&self.source, &self.target],
-            configs,
-            &self.narrowing,
-        ) {
-            Some(schema) => schema.finish(self.log.operator, stage).await?,
-            None if self.source.engine == self.target.engine => Vec::new(),
-            None => {
-                self.warn_once("the source's triggers, checks, views and routines were neither copied nor compared");
-                Vec::new()
-            }
-        };
+        let omissions =
+            match SchemaCopySteps::of([&self.source, &self.target], configs, &self.narrowing) {
+                Some(schema) => schema.finish(self.log.operator, stage).await?,
+                None => Vec::new(),
+            };
 
-        // The flag of `Rejected::new` is `is_essential`. An essential object prevents the cut-over
-        // unless the operator accepts it. The others do so only in strict mode.
+        // An essential object prevents the cut-over at once. The others do so as differences.
         let mut rejected = Vec::new();
-        let mut left_out = Vec::new();
-        for Omission { reason, kind, name, .. } in omissions {
-            let name = format!("{kind} {name}");
-            match reason {
-                Reason::Rejected(_) => {
-                    rejected.push(Rejected::new(name.clone(), is_essential(&name)))
-                }
-                Reason::NeedsFull | Reason::Unsupported => left_out.push(name),
-                Reason::AtCutover => {}
+        let mut uncreated = Vec::new();
+        for omission in &omissions {
+            let name = format!("{} {}", omission.kind, omission.name);
+            let is_rejected = matches!(omission.reason, Reason::Rejected(_));
+            if !(is_rejected && is_essential(&name)) {
+                uncreated.extend(omissions::lack_of(omission));
+            }
+            if is_rejected {
+                rejected.push(Rejected::new(name.clone(), is_essential(&name)));
             }
         }
+        self.uncreated.replace(uncreated);
 
         // PostgreSQL would round or reject the applications' values in a column that is too narrow.
         if self.target.engine == Engine::Postgres {
@@ -207,11 +216,6 @@ impl CutoverTarget for SqlCutover<'_> {
                 ));
                 rejected.push(Rejected::new(widening.to_string(), true));
             }
-        }
-
-        // Within one engine, the comparison of definitions names them.
-        if self.source.engine != self.target.engine && !left_out.is_empty() {
-            self.warn_once(&format!("the target does not get these: {}", left_out.join(", ")));
         }
 
         // A lower level does not promise the views, which then belong to the operator.
@@ -236,9 +240,22 @@ impl CutoverTarget for SqlCutover<'_> {
         pipeline: &Pipeline,
         is_sink_stopped: bool,
     ) -> Result<Vec<Difference>, CommandError> {
-        let definitions = self.definition_differences(pipeline, is_sink_stopped).await?;
-        let mut all =
-            [definitions, self.access_differences(pipeline, is_sink_stopped).await?].concat();
+        let mut all = self.definition_differences(pipeline, is_sink_stopped).await?;
+        let uncreated = self.uncreated.borrow().clone();
+        if self.source.engine == self.target.engine {
+            // The comparison knows which of them the target lacks, but expects the copier to create them.
+            for difference in all.iter_mut().filter(|it| it.impact == Impact::Pending) {
+                if let Some(lack) = uncreated.iter().find(|it| it.name == difference.name) {
+                    difference.clone_from(lack);
+                }
+            }
+        } else {
+            all.extend(uncreated);
+        }
+        all.extend(self.access_differences(pipeline, is_sink_stopped).await?);
+
+        let mut seen = BTreeSet::new();
+        all.retain(|difference| seen.insert(difference.text()));
 
         // On the way back, the target is read-only for the operator's sessions. The operator runs
         // the fixes of the blocking differences as one script, so only the first needs the `SET`.
@@ -322,9 +339,8 @@ impl CutoverTarget for SqlCutover<'_> {
     ) -> Result<(), CommandError> {
         let mut source = self.connect_source().await?;
         let mut target = self.connect_target().await?;
-        let unseen =
-            super::verify::definitions::unseen(&mut source, &mut target, Some(&pipeline.sink));
-        for sentence in &unseen.await? {
+        let sink = Some(&pipeline.sink);
+        if let Some(sentence) = uncompared(&mut source, &mut target, sink).await? {
             self.log.warn(sentence);
         }
         Ok(())

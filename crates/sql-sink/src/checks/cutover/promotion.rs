@@ -13,6 +13,7 @@
 //! is a definition that the copy lacks. It is *essential* if the applications' writes would have
 //! other effects without it.
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -139,6 +140,7 @@ impl<'a> SqlPromotion<'a> {
             timeout: self.timeout,
             narrowing,
             ignored: CopyOptions::default(),
+            uncreated: RefCell::default(),
         }
     }
 

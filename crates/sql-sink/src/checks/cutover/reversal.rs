@@ -14,6 +14,7 @@ use highwater_control::text::{indented, plain};
 use highwater_verify::{CopyOptions, Database, Engine, Listed, Scope, TableName};
 
 use super::freezing::{freezing_postgres, mysql_guard, releasing_sql};
+use super::omissions::LOSSLESS_VALUES;
 use super::rehearsal::{lineages, own_tables};
 use super::{SqlCutover, saved_links};
 use crate::checks::administration::ReplicaRole;
@@ -37,9 +38,6 @@ const LOSSY_PREFIXES: [&str; 9] = [
     "time.truncate.",
     "transforms",
 ];
-
-/// The values with which such a setting loses nothing. `trim` applies only to another type.
-const LOSSLESS_VALUES: [&str; 5] = ["", "error", "false", "keep", "trim"];
 
 const MYSQL_TRIGGERS: &str = "SELECT trigger_name, event_object_table FROM information_schema.triggers \
                               WHERE trigger_schema = DATABASE()";

@@ -40,7 +40,7 @@ pub(super) struct PipelineTables<'a> {
     tables: Vec<Listed>,
     names: TargetNames,
     /// The source's other tables.
-    left_out: Vec<&'a TableName>,
+    pub(super) left_out: Vec<&'a TableName>,
 }
 
 impl PipelineTables<'_> {
@@ -75,7 +75,7 @@ impl SqlCutover<'_> {
         Ok(PipelineTables { tables, names, left_out })
     }
 
-    /// Lists the definitions that differ. Changes nothing.
+    /// Lists the definitions that differ, and the data that the pipeline leaves out. Changes nothing.
     pub(super) async fn definition_differences(
         &mut self,
         pipeline: &Pipeline,
@@ -95,6 +95,7 @@ impl SqlCutover<'_> {
         // An administrator may have created the publication through which the pipeline reads.
         let own = format!("publication {}", publication(pipeline));
         found.retain(|difference| difference.name != own);
+        found.extend(self.omitted_data(pipeline, &all, &options).await?);
         Ok(found)
     }
 
@@ -104,16 +105,12 @@ impl SqlCutover<'_> {
         options: &CopyOptions,
         marker: &mut Marker,
     ) -> Result<(), CommandError> {
-        let PipelineTables { tables, names, left_out } = captured;
+        let PipelineTables { tables, names, .. } = captured;
         let mut sessions = CutoverSessions {
             source: self.connect_source().await?,
             target: self.connect_target().await?,
             writer: self.target.connect_writable(self.timeout).await?,
         };
-
-        if !left_out.is_empty() {
-            self.log.warn(&format!("the pipeline does not copy {}", listed(left_out)));
-        }
 
         let lineages = tables.iter().flat_map(|table| table.ancestors.iter().chain([&table.name]));
         let wanted: BTreeSet<_> = lineages.map(|name| names.of(name)).collect();

@@ -169,6 +169,18 @@ pub(crate) fn is_copied(sink: &Value) -> bool {
     sink[LEVEL].as_str().is_some_and(|level| !level.trim().eq_ignore_ascii_case("none"))
 }
 
+/// Returns a sink's configuration with the level `full`, unless it has that level or cannot have it.
+pub(crate) fn with_full_level(source: &Value, sink: &Value, may_fold: bool) -> Option<Value> {
+    let is_full = plain(&sink[LEVEL]).trim().eq_ignore_ascii_case("full");
+    if is_full || conflict(source, sink, may_fold).is_some() {
+        return None;
+    }
+
+    let mut sink = sink.as_object()?.clone();
+    sink.insert(LEVEL.to_owned(), "full".into());
+    Some(sink.into())
+}
+
 /// Returns a sink's `where`, `columns`, `mask` and `rename`. The server rejects invalid ones.
 pub(crate) fn shape_of(sink: &Value) -> ShapeSpec {
     ShapeSpec::parse(sink[shape::SETTING].as_str().unwrap_or_default()).unwrap_or_default()

@@ -405,8 +405,11 @@ async fn compare_settings(
             if !scope.is_shared() {
                 final_collation = wanted;
             }
-        } else {
+        } else if expression == collation || name == "lower_case_table_names" && wanted == "0" {
+            // Existing columns keep their collations, and a server that folds names finds them all.
             plan.notes.push(format!("{label} {what}"));
+        } else {
+            plan.fixes.push(Fix::manual(&label, what, Impact::Essential, Vec::new()));
         }
     }
     Ok(final_collation)

@@ -92,10 +92,8 @@ pub(super) fn fixes(
             && !is_set
             && normalized(wanted) != normalized(actual)
         {
-            let mut fix =
-                fix(roles, scope, RoleSettingKey { role: "", name }, [Some(wanted), Some(actual)]);
-            fix.difference.impact = Impact::Minor;
-            fixes.push(fix);
+            let key = RoleSettingKey { role: "", name };
+            fixes.push(fix(roles, scope, key, [Some(wanted), Some(actual)]));
         }
     }
 
@@ -104,7 +102,7 @@ pub(super) fn fixes(
             "has {} in the source and {} in the target, so text may sort and compare differently",
             source.locale, target.locale
         );
-        fixes.push(Fix::manual("locale", what, Impact::Minor, Vec::new()));
+        fixes.push(Fix::manual("locale", what, Impact::Essential, Vec::new()));
     }
     fixes
 }

@@ -15,44 +15,61 @@ use crate::shared::record::TableName;
 use crate::shared::settings::{CopyLevel, ROLE_MAP};
 use crate::shared::target::ShownGrants;
 
-/// Returns a sentence for each group of MySQL's definitions that a comparison or a full copy misses.
+/// Returns a sentence for each group of definitions that a comparison within one engine misses.
 pub(crate) async fn unseen(
     source: &mut Database,
     target: &mut Database,
     sink: Option<&Connector>,
 ) -> Result<Vec<String>, CommandError> {
-    let mut sentences = Vec::new();
+    let mut sentences = Vec::from_iter(uncompared(source, target, sink).await?.map(str::to_owned));
+    if !has_own_definitions(sink) {
+        for (label, cause) in hidden_kinds(source).await? {
+            sentences
+                .push(format!("the target may lack {label} that the source has, because {cause}"));
+        }
+    }
+    Ok(sentences)
+}
+
+/// Describes the definitions that are not compared although both databases have one engine.
+pub(crate) async fn uncompared(
+    source: &mut Database,
+    target: &mut Database,
+    sink: Option<&Connector>,
+) -> Result<Option<&'static str>, CommandError> {
     if has_own_definitions(sink) {
-        sentences.push(
-            "the definitions of a copy with columns, mask or rename are not compared".to_owned(),
-        );
-        return Ok(sentences);
-    } else if source.engine != Engine::MySql {
-        return Ok(sentences);
+        return Ok(Some("the definitions of a copy with columns, mask or rename are not compared"));
     }
 
     let flavour = "SELECT VERSION() LIKE '%MariaDB%'";
-    let is_one_engine = target.engine == Engine::MySql;
-    if is_one_engine && source.value(flavour).await? != target.value(flavour).await? {
-        sentences.push(
+    if [source.engine, target.engine] == [Engine::MySql; 2]
+        && source.value(flavour).await? != target.value(flavour).await?
+    {
+        return Ok(Some(
             "between MySQL and MariaDB, check constraints, generation expressions, collations, column clauses, \
-             partitioning clauses and table options are not compared"
-                .to_owned(),
-        );
+             partitioning clauses and table options are not compared",
+        ));
+    }
+    Ok(None)
+}
+
+/// Returns the kinds of object that a MySQL source may hide from its user, each with the cause.
+pub(crate) async fn hidden_kinds(
+    source: &mut Database,
+) -> Result<Vec<(&'static str, String)>, CommandError> {
+    if source.engine != Engine::MySql {
+        return Ok(Vec::new());
     }
 
-    if is_one_engine || sink.is_some_and(|sink| sink.setting(LEVEL) == "full") {
-        let grants = ShownGrants::new(source.rows("SHOW GRANTS").await?.concat(), false);
-        let database = source.engine.quoted(&source.name);
-        sentences.extend(grants.hidden_kinds(&source.name).map(|hidden| {
-            format!(
-                "the target may lack {} that the source has, because the source's user does not have the {} \
-                 privilege on {database}",
-                hidden.label, hidden.privileges[0]
-            )
-        }));
-    }
-    Ok(sentences)
+    let grants = ShownGrants::new(source.rows("SHOW GRANTS").await?.concat(), false);
+    let database = source.engine.quoted(&source.name);
+    let hidden = grants.hidden_kinds(&source.name).map(|hidden| {
+        let privilege = hidden.privileges[0];
+        let cause =
+            format!("the source's user does not have the {privilege} privilege on {database}");
+        (hidden.label, cause)
+    });
+    Ok(hidden.collect())
 }
 
 /// Returns true if the sink's shaping rules make its tables differ from the source's.

@@ -44,13 +44,13 @@ impl DefinitionSurvey {
 
             let is_pending =
                 || self.is_created_later(gap) || !planner.plan(gap).attempts.is_empty();
+            let impact = if self.is_essential(gap) { Impact::Essential } else { Impact::Minor };
             differences.push(if !is_finished && is_pending() {
                 Difference::new(&key, format!("{state} until the cut-over"), Impact::Pending)
             } else if self.is_left_out(gap) {
                 let what = format!("{state}, because the full schema is not copied");
-                Difference::new(&key, what, Impact::Minor)
+                Difference::new(&key, what, impact).with_sql(self.remedy(gap))
             } else {
-                let impact = if self.is_essential(gap) { Impact::Essential } else { Impact::Minor };
                 Difference::new(&key, state, impact).with_sql(self.remedy(gap))
             });
         }
@@ -163,7 +163,7 @@ impl DefinitionSurvey {
             // A full copy, or an unknown sink, leaves nothing out. The level `none` creates only columns and
             // keys, and `tables` also indexes, NOT NULL and generated columns.
             (None | Some(CopyLevel::Full), ..) | (.., ItemClass::Local) => false,
-            (Some(CopyLevel::None), DefinitionGap::Missing(_), _) => !self.fails_inserts(item),
+            (Some(CopyLevel::None), DefinitionGap::Missing(_), _) => true,
             (
                 _,
                 DefinitionGap::Missing(_),
@@ -174,19 +174,6 @@ impl DefinitionSurvey {
             (_, _, ItemClass::PrimaryKey | ItemClass::Column) => self.is_managed(item),
             _ => matches!(gap, DefinitionGap::Missing(_)),
         }
-    }
-
-    /// Returns true if a missing item is the generation expression of a column that needs a value.
-    fn fails_inserts(&self, missing: &DefinitionItem) -> bool {
-        let has = |kind: &str| {
-            let mut items = self.target.items.iter();
-            items.any(|it| {
-                it.kind == kind && it.relation == missing.relation && it.column == missing.column
-            })
-        };
-        missing.kind == "expression of column"
-            && has("NOT NULL of column")
-            && !has("default of column")
     }
 
     /// Returns true if the item refers to a table or a column that the pipeline excludes.
@@ -225,7 +212,7 @@ impl DefinitionSurvey {
             (DefinitionGap::Surplus(_), ItemClass::View | ItemClass::Routine) => self.owns(item),
             // The applications do not know the other objects of a shared database.
             (DefinitionGap::Surplus(_), _) => item.root.is_some(),
-            (DefinitionGap::Missing(_), _) => !self.needs_excluded(item),
+            (DefinitionGap::Missing(_), _) => true,
             (DefinitionGap::Changed { .. }, _) => !item.is_unreadable,
         }
     }

@@ -196,6 +196,14 @@ pub(crate) async fn digest(source: &mut ReadOnlySession, tables: Vec<TableName>)
     Ok(base16ct::lower::encode_string(&Sha256::digest(lines.concat())))
 }
 
+/// Lists the source tables whose copies Highwater has created for `sink`.
+pub(crate) async fn managed_tables(target: &Address, sink: &str) -> Result<Vec<TableName>> {
+    let mut target = read_only(target, "target").await?;
+    let sql = CreationRecords::query(&target.engine().literal(sink));
+    let records = CreationRecords::parse(target.rows(&sql).await.map_err(unreadable_catalog)?);
+    Ok(records.managed.into_iter().map(|table| table.source).collect())
+}
+
 /// The writer of a target.
 #[derive(Clone, Copy)]
 pub(crate) struct TargetWriter<'a> {

@@ -54,9 +54,9 @@ fn only_the_spellings_of_a_restore_are_equal() {
 }
 
 #[test]
-fn a_missing_object_matters_unless_the_level_leaves_it_out() {
+fn a_missing_object_that_changes_results_matters_at_every_level() {
     for (level, kind, is_finished, expected) in [
-        (CopyLevel::Tables, "trigger", false, Impact::Minor),
+        (CopyLevel::Tables, "trigger", false, Impact::Essential),
         (CopyLevel::Tables, "unique index", true, Impact::Essential),
         (CopyLevel::Full, "trigger", false, Impact::Pending),
         (CopyLevel::Full, "trigger", true, Impact::Essential),
