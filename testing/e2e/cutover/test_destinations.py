@@ -26,7 +26,7 @@ class Staying(along.MoveTest, UnattendedTest):
         self.write(self.destinations)
         self.apply()
         self.expect("orders", "1|old order")
-        return self.cut_over()
+        return self.cut_over(*along.WITHOUT_SECRETS)
 
     def conditions(self) -> dict[str, str]:
         [pipeline] = self.server.rest("GET", "/highwater/v1/overview")["pipelines"]

@@ -90,7 +90,7 @@ class ShapedDefinitions(BankTest):
         self.start("postgres", STATES.format(default=default), where={"orders": condition})
         self.old.run("INSERT INTO orders VALUES (3, 'paid'); UPDATE history SET earlier = '{done}'")
         self.shell("highwater pipeline verify bank")
-        self.assertNotRegex(self.shell(f"{CUT_OVER} --check"), "comment|differs")
+        self.assertNotRegex(self.shell(f"{CUT_OVER} --check", 3), "comment|differs")
         self.shell(PROMOTE)
 
         self.new.run("INSERT INTO orders VALUES (4); INSERT INTO orders VALUES (5, 'draft'::state)")
@@ -107,7 +107,7 @@ class ShapedDefinitions(BankTest):
 
     def test_a_changed_view_of_a_replaced_enum_is_a_difference(self) -> None:
         self.start("postgres", STATES.format(default="'paid'"), where={"orders": "status = 'paid'"})
-        self.assertNotIn("settled", self.shell(f"{CUT_OVER} --check"))
+        self.assertNotIn("settled", self.shell(f"{CUT_OVER} --check", 3))
 
         # Somebody else's view keeps the cut-over from repairing this one.
         self.new.run("""DROP VIEW settled; CREATE VIEW settled AS SELECT status FROM orders WHERE status <> 'paid';

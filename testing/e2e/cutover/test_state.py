@@ -54,7 +54,8 @@ class State(BankTest):
         more = "ALTER TABLE payments REPLICA IDENTITY FULL; INSERT INTO payments (amount) VALUES (50)"
         self.start("postgres", more, where={"payments": "amount < 10"})
         self.assertIn("filters rows", self.shell(f"{CUT_OVER} --reverse", 3))
-        for flag, exit_code in ("--strict", 3), ("--check", 0), ("", 0):
+        consent = "--accept 'filter of payments'"
+        for flag, exit_code in ("--check", 3), ("", 3), (f"--check {consent}", 0), (consent, 0):
             self.assertRegex(self.shell(f"{CUT_OVER} {flag}", exit_code), "filter of .*payments.*amount < 10")
         self.assertEqual(self.new.run(f"{PAY} SELECT id FROM payments ORDER BY id"), "1\n3")
 

@@ -166,7 +166,7 @@ class Postgres(RoundTrip):
         self.prepare(SUPABASE, SUPABASE)
         self.old.run(SUPABASE_ADDITIONS + "DROP TABLE profiles")
         self.succeed("replicate", self.old, self.new, "--schema", "full", "--tables", "public.*", "--until-caught-up")
-        self.succeed("cutover", self.old, self.new, "--check")
+        self.succeed("cutover", self.old, self.new, "--check", "--accept", "tables of schema auth")
         self.assertEqual(
             self.new.run("SELECT tgrelid::regclass FROM pg_trigger WHERE tgname = 'welcome'"), "auth.users"
         )

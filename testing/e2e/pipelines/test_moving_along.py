@@ -19,6 +19,7 @@ from testing.support.postgres_source import Cluster, cheap_verifier
 from testing.support.waiting import wait_until
 
 SLOTS = "SELECT database FROM pg_replication_slots"
+WITHOUT_SECRETS = ("--accept", "table public.salaries", "--accept", "column card of public.customers")
 
 
 class MoveTest(ShopTest):
@@ -77,14 +78,14 @@ class OneServer(MoveTest):
     def test_a_narrowed_copy_moves_although_the_new_database_lacks_data(self) -> None:
         narrow = {"exclude_tables": ["salaries"], "exclude_columns": ["customers.card"]}
         destinations = self.start(narrow, app={"stream": {}, "tables": ["orders"]})
-        printed = self.cut_over("--check")
+        printed = self.cut_over("--check", *WITHOUT_SECRETS)
         self.assertRegex(printed, "shop-reports stays .*public.customers.card.*public.salaries")
         self.assertIn("shop-app can move along", printed)
 
         destinations["reports"] |= narrow
         self.write(destinations)
         self.apply("--yes")
-        self.assertNotIn("stays with", self.cut_over())
+        self.assertNotIn("stays with", self.cut_over(*WITHOUT_SECRETS))
         self.sql("INSERT INTO orders VALUES (2, 'new order')", "other")
         self.expect("orders", "1|old order\n2|new order")
         self.assertEqual(self.rows("salaries"), "1|SALARY-1")

@@ -157,7 +157,7 @@ class Access(CutoverTest):
         self.cut_over(source, target)
         self.assertEqual(target.run("TABLE digest"), "2|2020-01-02")
 
-    def test_a_lower_level_refuses_only_a_target_that_is_more_open(self) -> None:
+    def test_a_lower_level_gets_the_privileges_at_the_cutover(self) -> None:
         source, target = self.pair("postgres", "postgres")
         source.run("GRANT SELECT ON orders TO PUBLIC; CREATE VIEW v AS TABLE orders")
         self.replicate(source, target)
@@ -165,9 +165,8 @@ class Access(CutoverTest):
         target.run("GRANT DELETE ON other TO PUBLIC")
         note = "access: privileges on table public.other differ: only the target grants DELETE TO PUBLIC"
         self.assertIn(note, self.notes(source, target))
-        target.run(statements(self.command("cutover", source, target, "", 3)))
-        self.command("cutover", source, target, "--strict", 3)
-        self.assertIn("only the source grants SELECT TO PUBLIC", self.cut_over(source, target, ""))
+        self.cut_over(source, target)
+        self.assertEqual(self.notes(source, target), [])
 
     def test_a_role_that_administers_only_the_target_is_refused(self) -> None:
         source, target = self.pair("postgres", "postgres")
@@ -328,7 +327,8 @@ class Access(CutoverTest):
         self.assertIn("--accept 'values of public.cache (code)'", self.command("cutover", source, target, "", 3))
         self.assertEqual(target.run("SELECT to_regclass('cache')"), "")
         source.run("ALTER TABLE cache RENAME code TO pin")
-        self.command("cutover", source, target)
+        hidden = [f"column {it} of public.{table}" for it in ("pin", "mail", "name", "note") for table in ("twin", "cache")]
+        self.accepting(source, target, ["table public.orders", "table public.other", "table public.skipped", *hidden])
         source.run("UPDATE cache SET note = 'late'")
         [consent] = re.findall("--accept '.*?'", self.command("cutover", source, target, "--finish", 3))
         self.command("cutover", source, target, f"--finish {consent}")
@@ -348,5 +348,8 @@ class Access(CutoverTest):
             target.run(f"CREATE {'UNLOGGED' * (engine == 'postgres')} TABLE late (id int); INSERT INTO late VALUES (2)")
             [consent] = re.findall("--accept 'rows of .*?'", self.command("cutover", source, target, "", 3))
             self.assertEqual(target.run("SELECT id FROM late"), "2")
+            if engine == "mysql":
+                [untranslated] = re.findall(r"add (--accept .*)", self.command("cutover", source, target, consent, 3))
+                consent += f" {untranslated}"
             self.cut_over(source, target, consent)
             self.assertEqual(target.run("SELECT count(*) FROM cache WHERE hot"), "1200")

@@ -6,6 +6,7 @@
 # suite: part=replicate-flavours only=second_pass mysql=8.4 full
 
 import os
+import re
 from unittest import mock
 
 from testing.e2e.verify.engines import PASSWORD, Schema, mysql_server
@@ -24,7 +25,8 @@ class Behaviour(CutoverTest):
         self.replicate(source, target, f"{FULL} --lower-case-names")
         source.run("""ALTER TABLE Member RENAME COLUMN Mail TO Address, MODIFY Pin int;
             UPDATE Member SET Code = 'A', Seen = Seen, Saved = Saved""")
-        printed = self.command("cutover", source, target, "--strict")
+        collation = source.run("SELECT @@collation_database")
+        printed = self.accepting(source, target, [f"collation {collation}"], "--strict")
         self.assertRegex(printed, r"searches in the target are exact for: \S+code, \S+address\n")
         self.assertNotIn("ON UPDATE", printed)
         table = f"{source.name}.Member"
@@ -47,7 +49,8 @@ class Behaviour(CutoverTest):
         for word in ("member.FullName", ".Visit", "--lower-case-names"):
             self.assertIn(word, printed)
         self.replicate(source, target, "--until-caught-up --lower-case-names")
-        self.command("cutover", source, target, "--strict")
+        names = [f"definition of table {source.name}.{table}" for table in ("member", "Visit")]
+        self.accepting(source, target, [*names, f"collation {source.run('SELECT @@collation_database')}"], "--strict")
         self.assertEqual(target.run(f"{use} SELECT FullName FROM member JOIN Visit USING (id)"), "Ann")
         self.command("cutover", source, target, "--finish")
 
@@ -56,8 +59,7 @@ class Behaviour(CutoverTest):
         source.run("""CREATE EXTENSION citext; CREATE TABLE member (id int PRIMARY KEY, mail citext UNIQUE);
             INSERT INTO member VALUES (1, 'Ann'), (2, 'Änn'); CREATE VIEW mails AS TABLE member""")
         self.replicate(source, target, FULL)
-        self.assertRegex(self.command("cutover", source, target, "--check"), "does not get these: .*view public.mails")
-        self.command("cutover", source, target, "--strict")
+        self.accepting(source, target, ["view public.mails"], "--strict")
         self.assertEqual(target.run("SELECT id FROM member WHERE mail = 'ANN'"), "1")
         self.assertRaisesRegex(RuntimeError, "Duplicate", target.run, "INSERT INTO member VALUES (3, 'ann')")
 
@@ -78,7 +80,9 @@ class Behaviour(CutoverTest):
             self.assertNotIn("warning  left out", self.shell(f"highwater replicate {urls} {FULL}"))
             alterations = "SHOW GLOBAL STATUS LIKE 'Com_alter_table'"
             before = int(target.run(alterations).split()[1])
-            self.assertIn(f"replaces {collation}", self.shell(f"highwater cutover {urls} --strict"))
+            command = f"highwater cutover {urls} --strict"
+            [flags] = re.findall(r"add (--accept .*)", self.shell(command, 3))
+            self.assertIn(f"collation {collation} is replaced", self.shell(f"{command} {flags}"))
             # The only statement removes the comment by which the sink knew its table.
             self.assertEqual(int(target.run(alterations).split()[1]), before + 1)
             self.assertEqual(target.run("SELECT id FROM item WHERE mail = 'änn'", name), "1")

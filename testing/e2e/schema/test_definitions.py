@@ -123,7 +123,7 @@ class Definitions(CutoverTest):
         target.run("DROP INDEX mine")
         self.assert_moves(source, target)
 
-    def test_a_lower_level_is_refused_only_by_strict_and_can_be_raised(self) -> None:
+    def test_a_lower_level_can_be_raised(self) -> None:
         for engine, extra in (
             ("postgres", "ALTER TABLE t ENABLE ROW LEVEL SECURITY; CREATE POLICY own ON t USING (n > 0)"),
             ("mysql", "ALTER TABLE t COMMENT 'a'; CREATE TRIGGER own BEFORE INSERT ON t FOR EACH ROW SET NEW.n = 1"),
@@ -132,11 +132,10 @@ class Definitions(CutoverTest):
             for level in ("none", "tables"):
                 source, target = self.begin(sql, f"--until-caught-up --schema {level}", engine)
                 self.assertIn(f"default of column n of {target.table('t')}", self.listed(source, target))
-                self.shell(f"! highwater cutover {source.url()} {target.url()} --strict")
                 self.replicate(source, target, FULL)
                 self.assert_moves(source, target)
             source, target = self.begin(sql, "--until-caught-up", engine)
-            self.assertIn("the full schema is not copied", self.command("cutover", source, target))
+            self.assert_moves(source, target)
 
     def test_a_copy_in_another_schema_is_compared_under_its_own_names(self) -> None:
         sql = """CREATE TYPE mood AS ENUM ('a'); CREATE TABLE p (id serial PRIMARY KEY, mood mood DEFAULT 'a');
@@ -146,10 +145,10 @@ class Definitions(CutoverTest):
         target.run("ALTER TABLE copy.x_c ADD CONSTRAINT low CHECK (id < 9)")
         self.assertEqual(self.listed(source, target), {"check constraint low of copy.x_c"})
 
-    def test_an_unlogged_table_is_compared_without_a_dump(self) -> None:
+    def test_an_unlogged_table_of_a_lower_level_gets_its_definition(self) -> None:
         sql = "CREATE TABLE t (id int PRIMARY KEY); CREATE UNLOGGED TABLE s (id int PRIMARY KEY, n int NOT NULL UNIQUE)"
         source, target = self.begin(f"{sql}; ALTER TABLE s ENABLE ROW LEVEL SECURITY", "--until-caught-up")
-        self.assertIn("row security of public.s is missing", self.command("cutover", source, target))
+        self.assert_moves(source, target)
 
     def test_a_detached_partition_becomes_a_table(self) -> None:
         source, target = self.begin(VISITS + "INSERT INTO visit VALUES (1), (11)")

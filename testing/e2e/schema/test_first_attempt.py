@@ -201,7 +201,7 @@ class FirstAttempt(CutoverTest):
 
     def test_a_postgis_table_obeys_the_lists(self) -> None:
         for flags, expected, exit_code in (
-            ("--exclude-tables spatial_ref_sys", "", 0),
+            ("--exclude-tables spatial_ref_sys", "", 3),
             ("--exclude-columns auth_name", "", 3),
             ("--tables place,spatial_ref_sys --overwrite", "990001|site", 0),
         ):

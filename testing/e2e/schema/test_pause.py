@@ -138,5 +138,7 @@ class Pause(CutoverTest):
         table = f"{source.name}.orders"
         target.run(f"ALTER TABLE {table} DROP twice, ADD twice int GENERATED ALWAYS AS (id * 2) STORED")
         source.run("INSERT INTO orders (id) VALUES (3)")
-        self.command("cutover", source, target)
+        [flags] = re.findall(r"add (--accept .*)", self.command("cutover", source, target, "", 3))
+        self.assertNotIn("expression of column twice", flags)
+        self.command("cutover", source, target, flags)
         self.assertEqual(target.run(f"INSERT INTO {table} (id) VALUES (4) RETURNING twice"), "8")

@@ -258,7 +258,9 @@ class EmptyTarget(ReplicateTest):
                 else "ALTER TABLE client MODIFY level enum('low', 'middle', 'high') NOT NULL DEFAULT 'low'"
             )
             source.run("INSERT INTO client (mail, level) VALUES ('m', 'middle')")
-            self.shell(f"highwater cutover {source.url()} {target.url()} || true")
+            command = f"highwater cutover {source.url()} {target.url()}"
+            [consent] = re.findall(r"add (--accept .*)", self.shell(command, 3))
+            self.shell(f"{command} {consent}")
             use = f"SET search_path = {source.name};" if target.engine == "postgres" else ""
             self.assertEqual(target.run(f"{use} SELECT id FROM client ORDER BY level").split(), ["2", "3", "1"])
             query = "SELECT id, n, level, substr(note, 1, 4) FROM client WHERE mail = 'new' AND since IS NOT NULL"

@@ -43,7 +43,9 @@ class Translation(ReplicateTest):
         return printed
 
     def cut_over(self, source: Schema, target: Schema) -> str:
-        printed = self.shell(f"highwater cutover {source.url()} {target.url()}")
+        command = f"highwater cutover {source.url()} {target.url()}"
+        [flags] = re.findall(r"add (--accept .*)", self.shell(command, 3))
+        printed = self.shell(f"{command} {flags}")
         self.shell(f"highwater cutover {source.url()} {target.url()} --finish")
         self.assertNotIn("warning  left out", printed)
         return printed

@@ -42,6 +42,11 @@ def statements(printed: str) -> str:
     return "\n".join(re.findall(r"^    ((?:[A-Z]+|--) .*)", printed, re.MULTILINE))
 
 
+def consents(printed: str) -> list[str]:
+    """Returns the names that a refusal offers to `--accept`."""
+    return [quoted or word for quoted, word in re.findall(r"--accept (?:'(.*?)'|(\w+))", printed)]
+
+
 class CutoverTest(ReplicateTest):
     def shop(self) -> tuple[Schema, Schema]:
         """Replicates a PostgreSQL database into a target that has its schema."""
@@ -55,6 +60,14 @@ class CutoverTest(ReplicateTest):
         printed = self.shell(f"highwater {verb} {source.url()} {target.url()} {flags}", exit_code)
         self.assertNotIn(PASSWORD, printed)
         return printed
+
+    def accepting(self, source: Schema, target: Schema, names: list[str], flags: str = "") -> str:
+        """Cuts over with the printed consent, after a refusal that names exactly these differences."""
+        refusal = self.command("cutover", source, target, flags, 3)
+        self.assertCountEqual(consents(refusal), names)
+        self.assertEqual(self.sink_state(source), "RUNNING")
+        pasted = re.findall(r"add (--accept .*)", refusal)
+        return self.command("cutover", source, target, " ".join([flags, *pasted]))
 
     def allow(self, printed: str, exit_code: int = 0) -> str:
         """Runs the `highwater allow-overwrite` that a refusal has printed."""
@@ -185,7 +198,8 @@ class Cutover(CutoverTest):
             self.notes(source, target)
             source.run("BEGIN; INSERT INTO t (n) VALUES (3); ROLLBACK")
             self.assertRegex(self.notes(source, target)[0], "is behind: .* should be 4")
-            printed = self.command("cutover", source, target, "--strict")
+            flags = "" if engine == "mysql" else f"--accept 'definition of table {source.name}.t'"
+            printed = self.command("cutover", source, target, f"--strict {flags}")
             self.assertEqual(target.run("INSERT INTO t (n) VALUES (9); SELECT id FROM t WHERE n = 9"), "4")
             if engine == "mysql":
                 # The target is on the same server, and must stay writable.
@@ -295,10 +309,9 @@ class Long(CutoverTest):
             CREATE TABLE other (id int PRIMARY KEY, scan oid);
             INSERT INTO t VALUES (1, lo_from_bytea(1, 'a'), ARRAY[lo_from_bytea(2, 'b')], lo_from_bytea(3, 'c'));
             INSERT INTO t VALUES (2); INSERT INTO other VALUES (1, lo_from_bytea(4, 'd'))""")
-        # A strict cut-over compares owners, which only a full schema copies.
-        source.run("ALTER TABLE t OWNER TO admin")
         self.replicate(source, target, "--until-caught-up --tables t --set 'column.exclude.list=.*passport'")
-        self.assertIn("2 of 2 copied", self.command("cutover", source, target, "--strict"))
+        left_out = ["table public.other", "column passport of public.t"]
+        self.assertIn("2 of 2 copied", self.accepting(source, target, left_out, "--strict"))
         self.assertEqual(target.run("SELECT array_agg(oid ORDER BY oid) FROM pg_largeobject_metadata"), "{1,2}")
         self.command("cutover", source, target, "--finish")
 

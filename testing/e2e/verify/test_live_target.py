@@ -179,13 +179,14 @@ class RejectedObjects(CutoverTest):
         self.shell(command)
         self.assertEqual(target.run("INSERT INTO t VALUES (1, 0); SELECT n FROM t"), "7")
 
-    def test_a_user_who_cannot_see_the_triggers_from_mysql_is_warned(self) -> None:
+    def test_a_user_who_cannot_see_the_triggers_from_mysql_must_accept_that(self) -> None:
         source, target = self.pair("mysql", "mysql")
         user = f"{source.name}_user"
         source.run(f"CREATE USER {user} IDENTIFIED BY '{PASSWORD}'; GRANT SELECT ON {source.name}.* TO {user}")
         self.replicate(source, target, "--until-caught-up --schema full")
-        printed = self.shell(f"highwater cutover {source.url(f'{user}:{PASSWORD}')} {target.url()}")
-        self.assertIn("does not have the TRIGGER privilege", printed)
+        command = f"highwater cutover {source.url(f'{user}:{PASSWORD}')} {target.url()}"
+        [flags] = re.findall(r"add (--accept 'hidden triggers'.*)", self.shell(command, 3))
+        self.assertIn("does not have the TRIGGER privilege", self.shell(f"{command} {flags}"))
 
     def test_a_rejected_foreign_key_needs_consent(self) -> None:
         source, target = Schema.create("postgres"), Schema.create("postgres")

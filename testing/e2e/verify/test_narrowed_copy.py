@@ -122,6 +122,6 @@ class NarrowedCopy(ReplicateTest):
         self.server.rest("POST", path, {"recheck_seconds": 0})
         wait_until("the comparison ends", lambda: self.server.rest("GET", path)["state"] != "running")
         self.assertEqual(self.server.rest("GET", path)["state"], "equal")
-        printed = self.shell(f"highwater cutover {self.source.url()} {self.target.url()}")
-        self.assertIn("does not copy public.orders, public.staff", printed)
-        self.assertIn("lacks the values of public.users.card", printed)
+        printed = self.shell(f"highwater cutover {self.source.url()} {self.target.url()}", 3)
+        for name in ("table public.orders", "table public.staff", "column card of public.users"):
+            self.assertIn(f"--accept '{name}'", printed)

@@ -192,9 +192,9 @@ class Overwrite(CutoverTest):
         for engine in "mysql", "postgres":
             source, target = self.pair(engine, engine)
             source.run("INSERT INTO other VALUES (1)")
-            for table in "orders", "other":
+            for table, left_out in ("orders", "other"), ("other", "orders"):
                 self.replicate(source, target, f"--tables {table} --until-caught-up")
-                self.command("cutover", source, target)
+                self.command("cutover", source, target, f"--accept 'table {source.table(left_out)}'")
                 self.command("cutover", source, target, "--finish")
                 target.run(f"DELETE FROM {table}")
             self.assertRegex(self.replicate(source, target, "--overwrite --detach", 3), "orders, .*other")

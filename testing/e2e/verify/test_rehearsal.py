@@ -6,13 +6,29 @@
 import json
 import re
 
-from testing.e2e.verify.engines import Schema
+from testing.e2e.schema.dumps import dump
+from testing.e2e.verify.engines import PASSWORD, Schema
 from testing.e2e.verify.test_cutover import CutoverTest
 
 FAMILY = """
     CREATE TABLE parent (id int PRIMARY KEY, note text); CREATE TABLE child (id int PRIMARY KEY, parent int, n int);
     INSERT INTO parent VALUES (1, ''), (2, ''), (3, ''); INSERT INTO child VALUES (1, 1, 0), (2, 2, 0);"""
 LINK = "ALTER TABLE child ADD CONSTRAINT link FOREIGN KEY (parent) REFERENCES parent (id)"
+WRITTEN = "SELECT count(*) FROM highwater_tables WHERE target_table LIKE '=written.%'"
+
+# What others do to a table with the rows 1 to 3, in both engines and in one.
+WRITES = {
+    "inserted": "INSERT INTO {} VALUES (9, 0)",
+    "moved": "UPDATE {} SET id = 9 WHERE id = 1",
+    "replaced": "DELETE FROM {0} WHERE id = 1; INSERT INTO {0} VALUES (9, 0)",
+    "truncated": "TRUNCATE {0}; INSERT INTO {0} VALUES (1, 0)",
+    "updated": "UPDATE {} SET n = 9 WHERE id = 2",
+    "zeroed": "ALTER TABLE {0} DROP n; ALTER TABLE {0} ADD n int",
+}
+BYPASSES = {
+    "postgres": "ALTER TABLE {0} DISABLE TRIGGER ALL; DELETE FROM {0} WHERE id = 1; ALTER TABLE {0} ENABLE TRIGGER ALL",
+    "mysql": "CREATE TABLE spare LIKE {0}; DROP TABLE {0}; RENAME TABLE spare TO {0}",
+}
 
 
 class RehearsalTest(CutoverTest):
@@ -34,19 +50,68 @@ class RehearsalTest(CutoverTest):
 
 
 class Rehearsal(RehearsalTest):
-    def test_only_the_changed_rows_are_compared(self) -> None:
+    def test_only_the_rows_that_either_database_has_changed_are_compared(self) -> None:
         source, target = self.rehearsed(FAMILY + LINK)
         self.assertEqual(self.sink_state(source), "RUNNING")
         self.change(source, target, "UPDATE parent SET id = 4, note = repeat('wide', 9000) WHERE id = 3")
-        target.run("INSERT INTO parent VALUES (3, 'the former key'); UPDATE child SET n = 9")
-        self.assertEqual(self.differing(source, target), ["parent"])
-        target.run("DELETE FROM parent WHERE id = 3")
-        printed = self.command("cutover", source, target)
-        self.assertIn("writes to the target since then go unchecked", printed)
-        self.assertIn("0 tables analyzed", printed)
+        self.assertEqual(target.run(WRITTEN), "0")
+        target.run("SET session_replication_role = replica; DELETE FROM child WHERE id = 2")
+        self.assertEqual(self.differing(source, target), ["child"])
+        target.run("INSERT INTO child VALUES (2, 2, 0)")
+        self.assertIn("0 tables analyzed", self.command("cutover", source, target))
+        self.assertEqual(target.run(WRITTEN), "0")
+        self.assertEqual(dump(target), dump(source))
 
 
 class Long(RehearsalTest):
+    def unrecorded(self, source: Schema, target: Schema, sql: str) -> None:
+        """Changes the target as the sink does, which the rehearsal's triggers ignore."""
+        variable = "highwater.sink" if target.engine == "postgres" else "@highwater_sink"
+        target.run(f"SET {variable} = '{source.name}-sink'; {sql}")
+
+    def test_every_kind_of_write_to_the_target_is_found(self) -> None:
+        create = "CREATE TABLE {0} (id int PRIMARY KEY, n int); INSERT INTO {0} VALUES (1, 0), (2, 0), (3, 0);"
+        for engines in (["postgres"] * 2, ["mysql"] * 2, ["postgres", "mysql"], ["mysql", "postgres"]):
+            source, target = map(Schema.create, engines)
+            writes = {"bypassed": BYPASSES[target.engine]} | WRITES
+            source.run("".join(map(create.format, [*writes, "undone", "unread"])))
+            self.replicate(source, target, "--until-caught-up --sink-set 'table.name.format=${source.table}'")
+            self.assertNotIn("all rows", self.command("cutover", source, target, "--check"))
+
+            self.shell(f"highwater connector stop {source.name}-sink")
+            target.run(";".join(sql.format(name) for name, sql in writes.items()))
+            self.shell(f"highwater connector resume {source.name}-sink")
+            target.run("INSERT INTO undone VALUES (9, 0); DELETE FROM undone WHERE id = 9")
+            # Only a comparison of all rows would find these.
+            self.unrecorded(source, target, "UPDATE undone SET n = 9; UPDATE unread SET n = 9")
+            self.assertEqual(self.differing(source, target), list(writes), engines)
+
+    def test_a_cascade_in_a_mysql_target_is_found(self) -> None:
+        source, target = self.rehearsed(f"{FAMILY} {LINK} ON DELETE CASCADE", "mysql")
+        target.run("DELETE FROM parent WHERE id = 1; INSERT INTO parent VALUES (1, '')")
+        self.assertEqual(self.differing(source, target), ["child"])
+
+    def test_a_mysql_table_that_gets_no_trigger_is_compared_whole(self) -> None:
+        source, target = self.pair("mysql", "mysql")
+        self.replicate(source, target)
+        user = f"{target.name}_user"
+        target.run(f"CREATE USER {user} IDENTIFIED BY '{PASSWORD}'; GRANT ALL ON {target.name}.* TO {user}")
+        command = f"highwater cutover {source.url()} {target.url(f'{user}:{PASSWORD}')} --accept privileges"
+        self.assertIn("will compare all rows of", self.shell(f"{command} --check"))
+        target.run("DELETE FROM orders WHERE id = 1")
+        self.assertIn("1 of 2 tables differ", self.shell(command, 1))
+
+    def test_the_triggers_go_with_the_pipeline(self) -> None:
+        for engine, triggers in (
+            ("postgres", "SELECT count(*) FROM pg_proc WHERE proname LIKE 'highwater%'"),
+            ("mysql", "SELECT count(*) FROM information_schema.triggers WHERE trigger_schema = DATABASE()"),
+        ):
+            source, target = self.rehearsed(FAMILY, engine)
+            self.assertNotEqual(target.run(triggers), "0")
+            self.assertEqual(self.notes(source, target), [])
+            self.shell(f"highwater pipeline delete {source.name} --yes")
+            self.assertEqual(target.run(triggers), "0")
+
     def test_whole_tables_are_compared_after_other_changes_and_on_request(self) -> None:
         names = ["altered", "keyless", "reread", "untouched"]
         create = "CREATE TABLE {0} (id int PRIMARY KEY, n int); INSERT INTO {0} VALUES (1, 0);"
@@ -54,7 +119,7 @@ class Long(RehearsalTest):
         source, target = self.rehearsed("".join(map(create.format, names)) + keyless)
         self.shell(f"highwater snapshot {source.name} public.reread --wait")
         self.change(source, target, "ALTER TABLE altered ADD more int")
-        target.run("".join(f"INSERT INTO {name} VALUES (9, 9);" for name in names))
+        self.unrecorded(source, target, "".join(f"INSERT INTO {name} VALUES (9, 9);" for name in names))
         self.assertEqual(self.differing(source, target), names[:3])
         for flags in ("--verify-all", ""):
             self.assertEqual(self.differing(source, target, flags), names)
@@ -71,20 +136,27 @@ class Long(RehearsalTest):
             source, target = self.rehearsed("".join(create.format(it, *key) for it, key in tables.items()), engine)
             update = "".join(f"UPDATE {name} SET n = n + 1;" for name in tables)
             self.change(source, target, update)
-            target.run(update)
+            self.unrecorded(source, target, update)
             self.assertEqual(self.differing(source, target), list(tables))
 
     def test_the_change_of_a_partition_is_compared_in_its_parent(self) -> None:
         source, target = self.rehearsed("""CREATE TABLE t (id int PRIMARY KEY, n int) PARTITION BY LIST (id);
             CREATE TABLE rest PARTITION OF t DEFAULT""")
         self.change(source, target, "INSERT INTO t VALUES (1, 0)")
-        target.run("UPDATE t SET n = 9")
+        self.unrecorded(source, target, "UPDATE t SET n = 9")
         self.assertEqual(self.differing(source, target), ["t"])
+
+    def test_a_write_to_the_copy_of_a_partition_is_found(self) -> None:
+        for sql in ("DELETE FROM rest", "TRUNCATE rest"):
+            source, target = self.rehearsed("""CREATE TABLE t (id int PRIMARY KEY, n int) PARTITION BY LIST (id);
+                CREATE TABLE rest PARTITION OF t DEFAULT; INSERT INTO t VALUES (1, 0)""")
+            target.run(sql)
+            self.assertEqual(self.differing(source, target), ["t"])
 
     def test_an_unlogged_cascade_is_compared(self) -> None:
         source, target = self.rehearsed(f"{FAMILY} {LINK} ON DELETE CASCADE", "mysql")
         self.change(source, target, "DELETE FROM parent WHERE id = 1")
-        target.run("INSERT INTO child VALUES (1, NULL, 0); UPDATE parent SET note = 'unchecked'")
+        self.unrecorded(source, target, "INSERT INTO child VALUES (1, NULL, 0); UPDATE parent SET note = 'unchecked'")
         self.assertEqual(self.differing(source, target), ["child"])
 
     def test_changes_that_an_offset_move_has_skipped_are_found(self) -> None:

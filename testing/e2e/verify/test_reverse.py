@@ -23,8 +23,9 @@ FULL = "--schema full --until-caught-up"
 
 
 class Reverse(CutoverTest):
-    def bank(self, engine: str = "postgres", more: str = "", flags: str = FULL) -> tuple[Schema, Schema]:
+    def bank(self, engine: str = "postgres", more: str = "", flags: str = FULL, own: str = "") -> tuple[Schema, Schema]:
         old, new = Schema.create(engine), Schema.create(engine)
+        new.run(own)
         old.run(BANK + TRIGGERS[engine] + PAY + more)
         self.replicate(old, new, flags)
         return old, new
@@ -67,16 +68,20 @@ class Reverse(CutoverTest):
 
     def test_whatever_would_harm_the_originals_is_refused_first(self) -> None:
         keyless = "CREATE TABLE log (n int); ALTER TABLE log REPLICA IDENTITY FULL; INSERT INTO log VALUES (1)"
-        for flags, cause, exit_code in (
-            ("--exclude-columns payments.amount", "column.exclude.list", 3),
-            ("--sink-set convert.long.decimals=round", "convert.long.decimals", 3),
-            ("--sink-set 'table.name.format=x_${source.table}'", "the same names", 3),
-            # This is the check of any new source, with its own exit code.
-            ("--schema none", "REPLICA IDENTITY FULL", 1),
+        for flags, cause in (
+            ("--exclude-columns payments.amount", "column.exclude.list"),
+            ("--sink-set convert.long.decimals=round", "hides or converts values"),
+            ("--sink-set 'table.name.format=x_${source.table}'", "the same names"),
         ):
             old, new = self.bank(more=keyless, flags=f"--until-caught-up {flags}")
-            self.assertIn(cause, self.command("cutover", old, new, "--reverse", exit_code))
+            [consent] = re.findall(r"add (--accept .*)", self.command("cutover", old, new, "--reverse", 3))
+            self.assertIn(cause, self.command("cutover", old, new, f"--reverse {consent}", 3))
             self.assertEqual(self.sink_state(old), "RUNNING")
+
+        # This is the check of any new source, with its own exit code.
+        old, new = self.bank(more=keyless, own="CREATE TABLE log (n int)")
+        self.assertIn("REPLICA IDENTITY FULL", self.command("cutover", old, new, "--reverse", 1))
+        self.assertEqual(self.sink_state(old), "RUNNING")
         printed = self.command("cutover", old, new, "--reverse --check", 3)
         self.assertRegex(printed, rf"the source is the new database \S+/{new.name}")
         new.run(statements(printed))

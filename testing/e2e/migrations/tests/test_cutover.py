@@ -12,6 +12,7 @@ from pathlib import Path
 from testing.e2e.migrations.replication import replication
 from testing.e2e.migrations.tests import test_tools
 from testing.e2e.verify.engines import PASSWORD, TIMEOUT
+from testing.e2e.verify.test_cutover import consents
 from testing.support.packages import python_with
 
 
@@ -79,11 +80,16 @@ class DjangoCutover(unittest.TestCase):
             run(*replicate)
             kill_at("Resumed", *replicate)
             rounds = int(self.finished(load).splitlines()[-1].split()[0])
+        consent = []
+        if engine == "mysql":
+            rehearsal = server.run(["cutover", *urls, "--check"])
+            consent = [f"--accept={name}" for name in consents(rehearsal.stderr)]
+            self.assertIn("--accept=setting convert.tinyint.as.boolean", consent)
         for step in ("barrier", "sequences", "statistics", "verify "):
-            kill_at(step, "cutover", "--strict")
+            kill_at(step, "cutover", "--strict", *consent)
             # The command may have finished before the kill.
             server.rest("PUT", f"/connectors/{pipeline.source.name}-sink/resume")
-        run("cutover", "--strict")
+        run("cutover", "--strict", *consent)
         with django(urls[1], "application", "once") as child:
             counts = self.finished(child).splitlines()[-1]
         rounds += 1
