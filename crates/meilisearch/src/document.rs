@@ -6,8 +6,11 @@ use serde_json::{Map, Value};
 /// The member with the document's id. A column cannot serve, because ids allow only a few characters.
 pub(crate) const PRIMARY_KEY: &str = "_highwater_id";
 
-/// The member with the JSON text of each value that has a number which the server would change.
+/// The member with the JSON text of each value that the server would not return as it was written.
 const EXACT: &str = "_highwater_exact";
+
+/// The member with embeddings. Newer servers store it apart, and do not return it with the document.
+const VECTORS: &str = "_vectors";
 
 /// The server parses a decimal of this many digits without an error, and prints the same digits.
 const EXACT_DIGITS: usize = 15;
@@ -24,7 +27,7 @@ pub(crate) fn encode(id: &str, document: &str) -> Option<String> {
     let mut members: Map<String, Value> = serde_json::from_str(document).ok()?;
     let mut exact = Map::new();
     for (name, value) in &mut members {
-        if !survives(value) {
+        if name == VECTORS || !survives(value) {
             exact.insert(name.clone(), value.to_string().into());
             quote_overflows(value);
         }
@@ -90,6 +93,14 @@ mod tests {
     fn a_plain_document_gets_only_its_id() {
         let stored = encode("7", r#"{"b":1.5,"a":[18446744073709551615,-2.0]}"#).unwrap();
         assert_eq!(stored, r#"{"b":1.5,"a":[18446744073709551615,-2.0],"_highwater_id":"7"}"#);
+    }
+
+    #[test]
+    fn vectors_that_the_server_hides_are_restored() {
+        let document = r#"{"a":1,"_vectors":{"default":[0.5,1]}}"#;
+        let mut stored: Map<_, _> = encode("7", document).unwrap().parse().unwrap();
+        stored.shift_remove(VECTORS);
+        assert_eq!(decode(stored), document);
     }
 
     #[test]

@@ -13,7 +13,7 @@ use highwater_table_sink::search::{
     Body, ERRORS, Method, OWN_PREFIX, Ownership, Tenant, digest, new_token,
 };
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use crate::claim::{merge_record, superseded};
 use crate::document::PRIMARY_KEY;
@@ -59,11 +59,15 @@ impl MeilisearchStore {
     }
 
     /// Returns a text that changes whenever the documents can no longer be trusted: the index was
-    /// recreated, has another owner, or was damaged by another writer. `None` if it is missing.
+    /// recreated, or was damaged by another writer. `None` if it is missing, or another sink's.
     pub(crate) async fn identity(&self, name: &str) -> Result<Option<String>> {
         let Some(index) = self.index(name).await? else { return Ok(None) };
         let IndexRecord { owner, disturbance } = self.index_record(name).await?;
         let owner = owner.map(|it| it.connector).unwrap_or_default();
+        // Two sinks can record themselves at the same moment. Only the later one may continue.
+        if self.claim.is_some() && !owner.is_empty() && owner != self.connector {
+            return Ok(None);
+        }
         Ok(Some(digest(&[&index.created_at, &owner, &disturbance, &self.disturbance().await?])))
     }
 
@@ -155,6 +159,43 @@ impl MeilisearchStore {
         Ok(Opened::Ready)
     }
 
+    /// Creates the index `to` with the settings of `from`. An existing one keeps its own.
+    pub(crate) async fn copy_settings(&mut self, from: &str, to: &str) -> Result<Opened> {
+        if self.owner_record(from).await?.is_none() {
+            return self.open_index(to).await;
+        }
+
+        let settings = self.settings(from).await?;
+        if self.index(to).await?.is_none() {
+            if has_hidden_key(&settings) {
+                return Ok(Opened::Refused(format!(
+                    "the settings of index {from} cannot be copied, because the server hides an \
+                     embedder's API key; create index {to} with your settings"
+                )));
+            }
+            self.apply(store_owner(&Ownership::copied(&self.connector, to))).await?;
+            self.apply(create_index(to)).await?;
+        }
+
+        // This also completes an index whose creation a crash has interrupted.
+        let is_copy = self.owner_record(to).await?.is_some_and(|it| it.has_copied_settings);
+        if is_copy && !has_hidden_key(&settings) && !self.has_documents(to).await? {
+            self.apply(store_settings(to, settings)).await?;
+        }
+        self.open_index(to).await
+    }
+
+    /// Records that the index `to` serves the readers of `from` now, so that it keeps its settings.
+    pub(crate) async fn hand_over_settings(&mut self, from: &str, to: &str) -> Result<()> {
+        let is_original = self.owner_record(from).await?.is_some_and(|it| !it.has_copied_settings);
+        match self.owner_record(to).await? {
+            Some(record) if is_original && record.has_copied_settings => {
+                self.apply(store_owner(&Ownership::created(&self.connector, to))).await
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Creates an empty replacement with the index's settings. Returns [`Space::Rows`] if the
     /// documents must be rewritten in place instead.
     pub(crate) async fn create_replacement(&mut self, name: &str) -> Result<Space> {
@@ -200,14 +241,26 @@ impl MeilisearchStore {
         Ok(())
     }
 
-    /// Deletes an index that the sink has created, and empties one that it has adopted.
+    /// Deletes an index. One that the user has created or configured is only emptied and given back.
     pub(crate) async fn remove_index(&mut self, name: &str) -> Result<()> {
         self.remove_replacement(name).await?;
-        match self.owner_record(name).await? {
-            Some(record) if record.is_adopted => self.apply(delete_documents(name)).await,
-            Some(_) => self.apply(delete_index(name)).await,
-            None => Ok(()),
+        let Some(record) = self.owner_record(name).await? else { return Ok(()) };
+        if record.is_adopted || (!record.has_copied_settings && self.is_configured(name).await?) {
+            self.apply(delete_documents(name)).await?;
+            self.apply(store_owner(&record.ended())).await
+        } else {
+            self.apply(delete_index(name)).await
         }
+    }
+
+    /// Compares the settings of an index with those of a new one, because each release of the server
+    /// has other defaults.
+    async fn is_configured(&mut self, name: &str) -> Result<bool> {
+        let blank = self.replacement_name(name);
+        self.apply(create_index(&blank)).await?;
+        let defaults = self.settings(&blank).await?;
+        self.apply(delete_index(&blank)).await?;
+        Ok(self.settings(name).await? != defaults)
     }
 
     /// Returns the record of an index, if it exists and is this sink's.
@@ -236,6 +289,12 @@ impl MeilisearchStore {
             _ => Ok(()),
         }
     }
+}
+
+/// Returns true if an embedder has an API key, of which the server shows only the start.
+fn has_hidden_key(settings: &Value) -> bool {
+    let mut embedders = settings["embedders"].as_object().into_iter().flat_map(Map::values);
+    embedders.any(|embedder| embedder["apiKey"].is_string())
 }
 
 fn record_id(index: &str) -> String {

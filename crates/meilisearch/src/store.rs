@@ -91,7 +91,7 @@ impl KeyedStore for MeilisearchStore {
         space: Space,
         writes: &[Write],
     ) -> Result<Vec<Rejection>> {
-        match space {
+        let rejections = match space {
             Space::Rows => self.write_documents(&table.address.container, writes).await,
             Space::Replacement => {
                 // `begin_replacement` has set the index. Without one, the error restarts the task.
@@ -102,7 +102,8 @@ impl KeyedStore for MeilisearchStore {
                 let entries = self.unconfirmed(table).stored_writes(writes);
                 self.write_documents(STATE_INDEX, &entries).await
             }
-        }
+        };
+        search::unless_outage(space, writes, rejections?)
     }
 
     async fn list(&mut self, table: &Table, space: Space, cursor: Option<&str>) -> Result<IdPage> {
@@ -117,6 +118,14 @@ impl KeyedStore for MeilisearchStore {
 
     async fn open(&mut self, table: &Table) -> Result<Opened> {
         self.open_index(&table.address.container).await
+    }
+
+    async fn open_successor(&mut self, from: &Table, to: &Table) -> Result<Opened> {
+        self.copy_settings(&from.address.container, &to.address.container).await
+    }
+
+    async fn hand_over(&mut self, from: &Table, to: &Table) -> Result<()> {
+        self.hand_over_settings(&from.address.container, &to.address.container).await
     }
 
     async fn instance(&mut self, table: &Table) -> Result<Option<String>> {
@@ -136,7 +145,7 @@ impl KeyedStore for MeilisearchStore {
     async fn remove(&mut self, table: &Table) -> Result<bool> {
         self.remove_index(&table.address.container).await?;
         self.claimed()?.writes.forget_index(&table.address.container);
-        // `true` tells the sink that the index is gone, so it need not delete each document.
+        // `true` tells the sink that the index is gone or empty, so it need not delete each document.
         Ok(true)
     }
 

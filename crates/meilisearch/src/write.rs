@@ -12,15 +12,35 @@ use crate::document::{self, PRIMARY_KEY};
 use crate::tasks::{Change, Outcome, TOO_LARGE};
 use crate::{MeilisearchStore, Result};
 
-/// The starts of the error codes that a document causes. Any other failure is the server's.
-const DOCUMENT_ERRORS: &[&str] = &[
-    "document_fields_limit_reached",
-    "invalid_document_",
-    "invalid_vector",
-    "malformed_payload",
-    "max_fields_limit_exceeded",
-    TOO_LARGE,
-];
+/// The starts of the error codes that only a document causes.
+const DOCUMENT_ERRORS: &[&str] =
+    &["invalid_document_", "invalid_vector", "malformed_payload", "too_many_vectors", TOO_LARGE];
+
+/// The error codes that either a document or the index causes. The limit on fields counts those of
+/// all documents, and an embedder can be down.
+const AMBIGUOUS_ERRORS: &[&str] =
+    &["document_fields_limit_reached", "max_fields_limit_exceeded", "vector_embedding_error"];
+
+/// The number of requests in a row that may fail ambiguously. It suffices to find a few documents in
+/// the largest batch. During an outage, halving would otherwise take two requests for each document.
+const MAX_AMBIGUOUS_FAILURES: usize = 32;
+
+#[derive(PartialEq, Eq, Debug)]
+enum Blame {
+    Document,
+    Either,
+    Server,
+}
+
+fn blame(cause: &Cause) -> Blame {
+    if DOCUMENT_ERRORS.iter().any(|start| cause.code.starts_with(start)) {
+        Blame::Document
+    } else if AMBIGUOUS_ERRORS.contains(&cause.code.as_str()) {
+        Blame::Either
+    } else {
+        Blame::Server
+    }
+}
 
 impl MeilisearchStore {
     /// Applies writes to an index, and returns the rejected ones.
@@ -35,15 +55,29 @@ impl MeilisearchStore {
         // If the index has just been deleted, this recreates it with the key that marks it as
         // Highwater's.
         let path = format!("/indexes/{index}/documents?primaryKey={PRIMARY_KEY}");
+        let mut ambiguous_failures = 0;
         while let Some(batch) = batches.pop() {
             let documents: Vec<_> = batch.iter().map(|at| stored[*at].as_str()).collect();
             let body = Body::Json(format!("[{}]", documents.join(",")));
-            match self.attempt(Change::new(Method::POST, path.clone(), body)).await? {
-                Outcome::Failed(cause) if is_caused_by_document(&cause) => {
-                    // Only the code is reported, because the server's message quotes the value.
-                    batches.split(batch, &format!("the server rejects it ({})", cause.code));
+            let change = Change::new(Method::POST, path.clone(), body);
+            let Outcome::Failed(cause) = self.attempt(change).await? else {
+                ambiguous_failures = 0;
+                continue;
+            };
+
+            // Only the code is reported, because the server's message quotes the value.
+            let reason = format!("the server rejects it ({})", cause.code);
+            match blame(&cause) {
+                Blame::Document => batches.split(batch, &reason),
+                Blame::Either => {
+                    ambiguous_failures += 1;
+                    if batch.len() > 1 && ambiguous_failures < MAX_AMBIGUOUS_FAILURES {
+                        batches.split(batch, &reason);
+                    } else {
+                        batch.into_iter().for_each(|at| batches.postpone(at, reason.clone()));
+                    }
                 }
-                outcome => outcome.into_result()?,
+                Blame::Server => Outcome::Failed(cause).into_result()?,
             }
         }
         Ok(batches.into_rejections())
@@ -91,6 +125,20 @@ fn encode(writes: &[Write]) -> (Vec<String>, Batches) {
     (stored, batches)
 }
 
-fn is_caused_by_document(cause: &Cause) -> bool {
-    DOCUMENT_ERRORS.iter().any(|start| cause.code.starts_with(start))
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_document_is_blamed_only_for_its_own_errors() {
+        for (code, expected) in [
+            ("invalid_document_geo_field", Blame::Document),
+            ("too_many_vectors", Blame::Document),
+            ("vector_embedding_error", Blame::Either),
+            ("max_fields_limit_exceeded", Blame::Either),
+            ("no_space_left_on_device", Blame::Server),
+        ] {
+            assert_eq!(blame(&Cause { code: code.to_owned(), ..Cause::default() }), expected);
+        }
+    }
 }

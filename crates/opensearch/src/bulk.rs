@@ -12,8 +12,9 @@ use highwater_table_sink::search::{Api, Batches, Body, Cause, ERRORS, Method, ac
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::Result;
 use crate::claim::superseded;
+use crate::ingest::Pipelines;
+use crate::{Result, read};
 
 const MAX_RETRIES: u32 = 6;
 
@@ -42,26 +43,77 @@ struct ItemResult {
 #[derive(Debug)]
 enum Outcome {
     Done,
-    /// The server cannot accept this document.
-    Reject(Cause),
-    /// The server can accept the write later.
+    /// The server has not accepted this document, but may accept others.
+    Failed(Failure, String),
+    /// The server accepts no write now.
     Retry(Cause),
     /// The write alias no longer exists.
     Fenced,
     Denied(Cause),
 }
 
+/// The step at which one document has failed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Failure {
+    /// A value does not fit its field.
+    Mapping,
+    /// An ingest pipeline's `fail` processor has run.
+    FailProcessor,
+    /// Another processor has failed, the index has reached a limit, or the cause is unknown.
+    Other,
+}
+
+impl Failure {
+    /// The server has no types of its own for some causes, so its messages decide those.
+    fn of(cause: &Cause, error: &Value) -> Self {
+        let text = error.to_string();
+        match cause.code.as_str() {
+            _ if text.contains("Limit of ") || text.contains("allowed limit") => Self::Other,
+            "mapper_parsing_exception" | "document_parsing_exception" => Self::Mapping,
+            _ if error["caused_by"]["type"] == "max_bytes_length_exceeded_exception" => {
+                Self::Mapping
+            }
+            "fail_processor_exception" => Self::FailProcessor,
+            _ => Self::Other,
+        }
+    }
+
+    /// Returns true if the row is provably at fault. A value that does not fit can be a pipeline's.
+    fn blames_row(self, pipelines: &Pipelines) -> bool {
+        match self {
+            Self::Mapping => pipelines.is_empty(),
+            Self::FailProcessor => pipelines.fail_only_by_condition(),
+            Self::Other => false,
+        }
+    }
+
+    /// Describes the failure with the error's code. The server's message can quote the value.
+    fn reason(self, code: &str) -> String {
+        match self {
+            Self::Mapping => format!("the index's mapping rejects it ({code})"),
+            Self::FailProcessor => format!("the index's ingest pipeline rejects it ({code})"),
+            Self::Other => {
+                format!("the index's ingest pipeline, mapping or limits reject it ({code})")
+            }
+        }
+    }
+}
+
 impl Item {
     fn outcome(&self) -> Outcome {
         let (Self::Index(result) | Self::Delete(result)) = self;
         // The deletion of a missing document has the status 404, but no error.
-        let Some(cause) = result.error.as_ref().map(Cause::of) else { return Outcome::Done };
+        let Some(error) = &result.error else { return Outcome::Done };
+        let cause = Cause::of(error);
         match (result.status, cause.code.as_str()) {
             (_, "index_not_found_exception") => Outcome::Fenced,
             (_, "security_exception") => Outcome::Denied(cause),
-            // This has the status 400 too, but the document is not at fault.
+            // These two have the status 400, but fail every document.
             (_, "index_closed_exception") => Outcome::Retry(cause),
-            (400, _) if matches!(self, Self::Index(_)) => Outcome::Reject(cause),
+            _ if cause.message.starts_with("pipeline with id") => Outcome::Retry(cause),
+            (400 | 500, _) if matches!(self, Self::Index(_)) => {
+                Outcome::Failed(Failure::of(&cause, error), cause.code)
+            }
             _ => Outcome::Retry(cause),
         }
     }
@@ -74,6 +126,7 @@ pub(crate) async fn write(api: &Api, alias: &str, writes: &[Write]) -> Result<Ve
         format!("/{alias}/_bulk?require_alias=true&filter_path=items.*.status,items.*.error");
     let mut batches = Batches::new(writes.iter().map(size).enumerate());
     let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
+    let mut failures = Vec::new();
 
     while let Some(batch) = batches.pop() {
         let reply = api.send(Method::POST, &path, Body::Lines(lines(writes, &batch))).await?;
@@ -86,15 +139,12 @@ pub(crate) async fn write(api: &Api, alias: &str, writes: &[Write]) -> Result<Ve
             return Err(ERRORS.interrupted("the server has not answered each write of a request"));
         }
 
-        let mut postponed = Vec::new();
+        let mut retried = Vec::new();
         for (item, position) in items.iter().zip(batch) {
             match item.outcome() {
                 Outcome::Done => {}
-                // Only the code is reported, because the server's message quotes the value.
-                Outcome::Reject(Cause { code, .. }) => {
-                    batches.reject(position, format!("the index's mapping rejects it ({code})"))
-                }
-                Outcome::Retry(_) if backoff.attempts() < MAX_RETRIES => postponed.push(position),
+                Outcome::Failed(failure, code) => failures.push((position, failure, code)),
+                Outcome::Retry(_) if backoff.attempts() < MAX_RETRIES => retried.push(position),
                 Outcome::Retry(cause) => {
                     let what = format!("the server does not accept writes: {}", cause.summary());
                     return Err(ERRORS.interrupted(what));
@@ -106,11 +156,22 @@ pub(crate) async fn write(api: &Api, alias: &str, writes: &[Write]) -> Result<Ve
             }
         }
 
-        if postponed.is_empty() {
+        if retried.is_empty() {
             backoff.reset();
         } else {
-            batches.retry(postponed);
+            batches.retry(retried);
             backoff.wait().await;
+        }
+    }
+
+    if !failures.is_empty() {
+        let index = read::definition(api, read::Target::Opened(alias)).await?;
+        let pipelines = Pipelines::of(api, &index).await?;
+        for (position, failure, code) in failures {
+            match failure.blames_row(&pipelines) {
+                true => batches.reject(position, failure.reason(&code)),
+                false => batches.postpone(position, failure.reason(&code)),
+            }
         }
     }
     Ok(batches.into_rejections())
@@ -153,8 +214,27 @@ mod tests {
     }
 
     #[test]
-    fn only_a_bad_document_is_rejected() {
-        assert!(matches!(outcome("index", 400, "mapper_parsing_exception"), Outcome::Reject(_)));
+    fn a_row_is_blamed_only_with_proof() {
+        let fail = json!({ "fail": { "message": "no" } });
+        let fail_if = json!({ "fail": { "message": "no", "if": "ctx.total < 0" } });
+        for (code, reason, processors, expected) in [
+            ("mapper_parsing_exception", "failed to parse field", vec![], true),
+            ("mapper_parsing_exception", "failed to parse field", vec![fail_if.clone()], false),
+            ("document_parsing_exception", "Limit of total fields [6]", vec![], false),
+            ("strict_dynamic_mapping_exception", "", vec![], false),
+            ("script_exception", "runtime error", vec![], false),
+            ("fail_processor_exception", "no", vec![fail_if], true),
+            ("fail_processor_exception", "no", vec![fail], false),
+        ] {
+            let error = json!({ "type": code, "reason": reason });
+            let failure = Failure::of(&Cause::of(&error), &error);
+            assert_eq!(failure.blames_row(&Pipelines::with(&processors)), expected, "{error}");
+        }
+    }
+
+    #[test]
+    fn an_error_of_the_whole_index_is_retried() {
+        assert!(matches!(outcome("index", 500, "fail_processor_exception"), Outcome::Failed(..)));
         assert!(matches!(outcome("delete", 400, "illegal_argument_exception"), Outcome::Retry(_)));
         assert!(matches!(outcome("index", 400, "index_closed_exception"), Outcome::Retry(_)));
         assert!(matches!(outcome("index", 429, "rejected_execution_exception"), Outcome::Retry(_)));

@@ -4,7 +4,7 @@
 //! use. A *write alias* belongs to one task, which writes only through it. All other aliases are the readers'.
 
 use highwater_table_sink::keyed::Field;
-use highwater_table_sink::search::OWN_PREFIX;
+use highwater_table_sink::search::{OWN_PREFIX, Ownership};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
@@ -24,6 +24,17 @@ const UNCOPIED_SETTINGS: &[&str] = &[
     "index.verified_before_close",
     "index.version.",
 ];
+
+/// The settings that the servers give an index for which nobody has chosen any.
+const DEFAULT_SETTINGS: &[(&str, &str)] = &[
+    ("index.number_of_replicas", "1"),
+    ("index.number_of_shards", "1"),
+    ("index.replication.type", "DOCUMENT"),
+    ("index.routing.allocation.include._tier_preference", "data_content"),
+];
+
+/// An `index.version.created` between those of Elasticsearch 9.1 and 9.2.
+const HIDES_VECTORS_FROM: u64 = 9_035_000;
 
 /// An index, read with `flat_settings`.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -56,6 +67,41 @@ impl Index {
         self.setting("index.translog.durability").eq_ignore_ascii_case("async")
     }
 
+    /// Returns the names of the ingest pipelines that run on each write.
+    pub(crate) fn pipelines(&self) -> Vec<&str> {
+        let names = ["index.default_pipeline", "index.final_pipeline"].map(|it| self.setting(it));
+        names.into_iter().filter(|name| !matches!(*name, "" | "_none")).collect()
+    }
+
+    /// Returns true if the server rebuilds `_source` from the indexed values. That sorts arrays, and
+    /// changes the form of numbers and dates.
+    pub(crate) fn has_derived_source(&self) -> bool {
+        let mode = self.setting("index.mapping.source.mode");
+        self.setting("index.derived_source.enabled") == "true"
+            || self.mappings.has_synthetic_source()
+            || mode.eq_ignore_ascii_case("synthetic")
+            || (mode.is_empty() && matches!(self.setting("index.mode"), "logsdb" | "time_series"))
+    }
+
+    /// Returns the paths of the vectors that the server leaves out of `_source`. On request, it
+    /// rebuilds them from the index, as 32-bit numbers.
+    pub(crate) fn hidden_vectors(&self) -> Vec<String> {
+        let version = self.setting("index.version.created").parse().unwrap_or(0);
+        let hides_vectors = match self.setting("index.mapping.exclude_source_vectors") {
+            "" => HIDES_VECTORS_FROM <= version,
+            chosen => chosen == "true",
+        };
+        if hides_vectors { self.mappings.vector_paths() } else { Vec::new() }
+    }
+
+    /// Returns true if the user or a template has given it any setting, mapping or alias.
+    pub(crate) fn is_configured(&self, public_name: &str) -> bool {
+        let is_default = |key: &String| DEFAULT_SETTINGS.contains(&(key, self.setting(key)));
+        self.mappings.is_configured()
+            || self.read_aliases().any(|(alias, _)| alias != public_name)
+            || !self.copied_settings().keys().all(is_default)
+    }
+
     /// Returns the aliases of readers, each with its filter and routing.
     pub(crate) fn read_aliases(&self) -> impl Iterator<Item = (&String, &Value)> {
         self.aliases.iter().filter(|(alias, _)| !alias.starts_with(WRITE_ALIAS))
@@ -69,13 +115,26 @@ impl Index {
 
     /// Returns the definition of an index that is like this one, but for other fields.
     pub(crate) fn replacement(&self, fields: &[Field]) -> Value {
-        let mut settings = self.settings.clone();
-        settings.retain(|key, _| !UNCOPIED_SETTINGS.iter().any(|start| key.starts_with(start)));
-
         let mut mappings = self.mappings.clone();
         mappings.remove_added_fields();
         mappings.add_missing_fields(fields);
-        json!({ "settings": settings, "mappings": mappings })
+        json!({ "settings": self.copied_settings(), "mappings": mappings })
+    }
+
+    /// Returns the definition of another table's index, with only the user's settings and mappings.
+    pub(crate) fn copy_for(mut self, owner: Ownership) -> Value {
+        self.mappings.set_owner(owner);
+        self.replacement(&[])
+    }
+
+    /// Returns the actions that move the user's own aliases to the index `successor`.
+    pub(crate) fn alias_moves(&self, public_name: &str, successor: &str) -> Vec<Value> {
+        let mut actions = Vec::new();
+        for (alias, options) in self.read_aliases().filter(|(alias, _)| *alias != public_name) {
+            actions.push(json!({ "remove": { "index": self.name, "alias": alias } }));
+            actions.push(add_alias(successor, alias, options));
+        }
+        actions
     }
 
     /// Returns the actions that move the readers' aliases, and `public_name`, to the index `successor`.
@@ -97,16 +156,72 @@ impl Index {
             actions.push(json!({ "remove_index": { "index": self.name } }));
         }
 
-        for (alias, options) in aliases {
-            let mut add = options.as_object().cloned().unwrap_or_default();
-            add.insert("index".to_owned(), successor.into());
-            add.insert("alias".to_owned(), alias.into());
-            actions.push(json!({ "add": add }));
-        }
+        actions.extend(aliases.iter().map(|(alias, options)| add_alias(successor, alias, options)));
         actions
+    }
+
+    fn copied_settings(&self) -> Map<String, Value> {
+        let mut settings = self.settings.clone();
+        settings.retain(|key, _| !UNCOPIED_SETTINGS.iter().any(|start| key.starts_with(start)));
+        settings
     }
 
     fn setting(&self, key: &str) -> &str {
         self.settings.get(key).and_then(Value::as_str).unwrap_or_default()
+    }
+}
+
+/// Returns the action that adds an alias with its filter and routing.
+fn add_alias(index: &str, alias: &str, options: &Value) -> Value {
+    let mut add = options.as_object().cloned().unwrap_or_default();
+    add.insert("index".to_owned(), index.into());
+    add.insert("alias".to_owned(), alias.into());
+    json!({ "add": add })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn index(definition: &Value) -> Index {
+        Index::deserialize(definition).unwrap()
+    }
+
+    #[test]
+    fn elasticsearch_hides_vectors_from_9_2_on() {
+        let mappings = json!({ "properties": {
+            "title": { "type": "text" },
+            "parts": { "properties": { "embedding": { "type": "dense_vector" } } },
+        } });
+        for (version, exclusion, expected) in [
+            ("9039001", None, vec!["parts.embedding"]),
+            ("9039001", Some("false"), vec![]),
+            ("8536000", None, vec![]),
+        ] {
+            let settings = json!({
+                "index.version.created": version,
+                "index.mapping.exclude_source_vectors": exclusion,
+            });
+            let index = index(&json!({ "mappings": mappings, "settings": settings }));
+            assert_eq!(index.hidden_vectors(), expected);
+        }
+    }
+
+    #[test]
+    fn any_choice_of_the_user_makes_an_index_configured() {
+        let settings = json!({ "index.uuid": "u", "index.number_of_shards": "1" });
+        let aliases = json!({ "orders": {}, "highwater-write-1": {} });
+        assert!(
+            !index(&json!({ "settings": settings, "aliases": aliases })).is_configured("orders")
+        );
+
+        for definition in [
+            json!({ "settings": { "index.number_of_shards": "2" } }),
+            json!({ "aliases": { "shop": {} } }),
+            json!({ "mappings": { "dynamic": "strict" } }),
+            json!({ "mappings": { "properties": { "note": { "type": "keyword" } } } }),
+        ] {
+            assert!(index(&definition).is_configured("orders"), "{definition}");
+        }
     }
 }

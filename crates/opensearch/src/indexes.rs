@@ -14,12 +14,12 @@ use highwater_table_sink::search::{
     ACCESS_DENIED, Body, Method, OWN_PREFIX, Ownership, Reply, Tenant, new_token, path_segment,
 };
 use serde::de::IgnoredAny;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::claim::superseded;
 use crate::definition::Index;
 use crate::mapping::Mapping;
-use crate::{OpenSearchStore, Result, read};
+use crate::{OpenSearchStore, Result, bulk, read};
 
 /// An index to which this task can write.
 #[derive(Clone)]
@@ -43,10 +43,16 @@ impl OpenSearchStore {
         self.find(&path_segment(name)).await
     }
 
-    /// Returns a text that changes when the index is recreated or restored, or `None` if it is missing.
+    /// Returns a text that changes when the index is recreated or restored. `None` if it is missing, or
+    /// another sink's.
     pub(crate) async fn identity(&self, name: &str) -> Result<Option<String>> {
-        let path = format!("{}/_settings/index.uuid,index.history.uuid", path_segment(name));
-        Ok(self.find(&path).await?.iter().map(Index::identity).reduce(|all, next| all + &next))
+        let indexes = self.indexes(name).await?;
+        // Two sinks can adopt an empty index at the same moment. Only the later one may continue.
+        let mut owners = indexes.iter().filter_map(|index| index.mappings.owner());
+        if self.claim.is_some() && owners.any(|record| record.connector != self.connector) {
+            return Ok(None);
+        }
+        Ok(indexes.iter().map(Index::identity).reduce(|all, next| all + &next))
     }
 
     /// Finds out whose documents an index has. `name` is the name that readers use.
@@ -104,11 +110,55 @@ impl OpenSearchStore {
 
     /// Makes the index `name` writable for this task, and creates it if it is missing.
     pub(crate) async fn open_index(&mut self, name: &str, fields: &[Field]) -> Result<Opened> {
+        // A field in this definition would replace a template's field of that name.
+        let mut mappings = Mapping::default();
+        mappings.set_owner(Ownership::created(&self.connector, name));
+        self.open_or_create(name, fields, json!({ "mappings": mappings })).await
+    }
+
+    /// Opens the index `to`. If it is missing, it gets the user's settings and mappings of `from`.
+    pub(crate) async fn open_copy(
+        &mut self,
+        from: &str,
+        to: &str,
+        fields: &[Field],
+    ) -> Result<Opened> {
+        match self.own_index(from).await? {
+            Some((index, _)) if index.is_configured(from) => {
+                let definition = index.copy_for(Ownership::copied(&self.connector, to));
+                self.open_or_create(to, fields, definition).await
+            }
+            _ => self.open_index(to, fields).await,
+        }
+    }
+
+    /// Moves the user's aliases, and records that the index `to` serves the readers of `from` now.
+    pub(crate) async fn hand_over_aliases(&self, from: &str, to: &str) -> Result<()> {
+        let (Some((earlier, earlier_record)), Some((mut later, record))) =
+            (self.own_index(from).await?, self.own_index(to).await?)
+        else {
+            return Ok(());
+        };
+        self.check_claim().await?;
+        if record.has_copied_settings && !earlier_record.has_copied_settings {
+            later.mappings.set_owner(Ownership::created(&self.connector, to));
+            self.put_mapping(&later.name, &later.mappings).await?.parse::<IgnoredAny>()?;
+        }
+        self.change_aliases(earlier.alias_moves(from, &later.name)).await
+    }
+
+    async fn open_or_create(
+        &mut self,
+        name: &str,
+        fields: &[Field],
+        definition: Value,
+    ) -> Result<Opened> {
         self.remove_unused_replacements(name).await?;
         let mut indexes = self.indexes(name).await?;
         let is_new = indexes.is_empty();
         if is_new {
-            if let Definition::Refused(reason) = self.create_index(name).await? {
+            let reply = self.api.send(Method::PUT, &path_of(name), definition.into()).await?;
+            if let Definition::Refused(reason) = definition_outcome(&reply)? {
                 return Ok(Opened::Refused(format!("index {name} cannot be created: {reason}")));
             }
             indexes = self.indexes(name).await?;
@@ -123,7 +173,11 @@ impl OpenSearchStore {
                 )));
             }
         };
-        if let Definition::Refused(reason) = self.prepare_mapping(name, index, fields).await? {
+        let tenant = self.tenant(name, index).await?;
+        let was_vacant = tenant == Tenant::Nobody;
+        if let Definition::Refused(reason) =
+            self.prepare_mapping(name, index, tenant, fields).await?
+        {
             return Ok(Opened::Refused(reason));
         }
 
@@ -132,22 +186,13 @@ impl OpenSearchStore {
             self.opened.insert(name.to_owned(), writable);
         }
 
-        // The index has taken on the user's templates. Its replacement turns `name` into an alias.
-        if is_new {
+        // A new index has taken on the user's templates. Its replacement turns `name` into an alias.
+        // An empty one can still have the field types of a dropped table.
+        if is_new || (was_vacant && index.mappings.has_other_type(fields)) {
             self.create_replacement(name, fields).await?;
             self.publish_replacement(name).await?;
         }
         Ok(Opened::Ready)
-    }
-
-    /// Creates an index with only its record.
-    async fn create_index(&self, name: &str) -> Result<Definition> {
-        // A field in this request would replace a template's field of that name.
-        let mut mappings = Mapping::default();
-        mappings.set_owner(Ownership::created(&self.connector, name));
-        let body = json!({ "mappings": mappings }).into();
-        let reply = self.api.send(Method::PUT, &path_of(name), body).await?;
-        definition_outcome(&reply)
     }
 
     pub(crate) async fn create_replacement(&mut self, name: &str, fields: &[Field]) -> Result<()> {
@@ -186,20 +231,49 @@ impl OpenSearchStore {
         self.remove_unused_replacements(name).await
     }
 
-    /// Deletes an index that the sink has created. Returns false if it has to be emptied instead.
-    /// A name that is not that of one index of this sink is left alone, and gives true.
-    pub(crate) async fn remove_index(&mut self, name: &str) -> Result<bool> {
+    /// Deletes an index. One that the user has created or configured is only emptied and given back.
+    /// A name that is not that of one index of this sink is left alone.
+    pub(crate) async fn remove_index(&mut self, name: &str) -> Result<()> {
         self.remove_unused_replacements(name).await?;
-        let indexes = self.indexes(name).await?;
-        let [index] = &indexes[..] else { return Ok(true) };
-        let Tenant::ThisSink(record) = self.tenant(name, index).await? else { return Ok(true) };
-
-        if record.is_adopted {
-            let writable = self.make_writable(&index.name, index).await?;
-            self.opened.insert(name.to_owned(), writable);
-            return Ok(false);
+        let Some((index, record)) = self.own_index(name).await? else { return Ok(()) };
+        let is_kept =
+            record.is_adopted || (!record.has_copied_settings && index.is_configured(name));
+        if !is_kept {
+            return self.delete(&index).await;
         }
-        self.delete(index).await.map(|()| true)
+
+        let writable = self.make_writable(&index.name, &index).await?;
+        if index.name.starts_with(OWN_PREFIX) {
+            self.opened.insert(name.to_owned(), writable);
+            self.create_replacement(name, &[]).await?;
+            self.publish_replacement(name).await?;
+            self.opened.remove(name);
+        } else {
+            // A replacement would turn the user's own index into an alias.
+            self.delete_documents(&writable.alias).await?;
+        }
+        self.disown(name).await
+    }
+
+    async fn delete_documents(&self, alias: &str) -> Result<()> {
+        let mut page = read::first_ids(&self.api, read::Target::Opened(alias), None).await?;
+        loop {
+            let deletes: Vec<_> = page.ids.into_iter().map(|id| (id, None)).collect();
+            bulk::write(&self.api, alias, &deletes).await?;
+            let Some(cursor) = page.next else {
+                return read::on_all_shards(&self.api, alias, "_flush").await;
+            };
+            page = read::next_ids(&self.api, &cursor).await?;
+        }
+    }
+
+    /// Returns the index of a name with its record, if it is one index of this sink.
+    async fn own_index(&self, name: &str) -> Result<Option<(Index, Ownership)>> {
+        let Ok([index]) = <[Index; 1]>::try_from(self.indexes(name).await?) else {
+            return Ok(None);
+        };
+        let Tenant::ThisSink(record) = self.tenant(name, &index).await? else { return Ok(None) };
+        Ok(Some((index, record)))
     }
 
     async fn find(&self, path: &str) -> Result<Vec<Index>> {
@@ -229,10 +303,11 @@ impl OpenSearchStore {
         &self,
         name: &str,
         index: &Index,
+        tenant: Tenant,
         fields: &[Field],
     ) -> Result<Definition> {
         let mut mappings = index.mappings.clone();
-        match self.tenant(name, index).await?.admit(&self.connector, name) {
+        match tenant.admit(&self.connector, name) {
             Ok(owner) => mappings.set_owner(owner),
             Err(reason) => return Ok(Definition::Refused(reason)),
         }
@@ -251,8 +326,8 @@ impl OpenSearchStore {
             return Ok(Definition::Accepted);
         };
         Ok(Definition::Refused(format!(
-            "index {name} rejects the table's columns: {reason}; `rename` the column, or leave it \
-             out of `columns`"
+            "index {name} rejects the table's columns: {reason}; change the index, `rename` the \
+             column, or leave it out of `columns`"
         )))
     }
 

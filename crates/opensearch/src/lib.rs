@@ -10,6 +10,7 @@
 //! | `claim` | the state document, and the aliases that fence an earlier task |
 //! | `indexes` | the creation, replacement and removal of indexes |
 //! | `definition`, `mapping` | the decisions about an index's settings and fields |
+//! | `ingest` | the effects of the user's ingest pipelines |
 //! | `bulk`, `read` | the writing and reading of documents |
 //!
 //! ```
@@ -23,6 +24,7 @@ mod bulk;
 mod claim;
 mod definition;
 mod indexes;
+mod ingest;
 mod kind;
 mod mapping;
 mod read;

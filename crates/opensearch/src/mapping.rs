@@ -62,6 +62,32 @@ impl Mapping {
         (self.option("_routing")["required"] == true).then_some("requires `_routing`")
     }
 
+    /// Returns true if the server rebuilds `_source` from the indexed values.
+    pub(crate) fn has_synthetic_source(&self) -> bool {
+        self.option("_source")["mode"] == "synthetic"
+    }
+
+    /// Returns the paths of the fields that have one of Elasticsearch's vector types.
+    pub(crate) fn vector_paths(&self) -> Vec<String> {
+        vector_paths(&self.properties)
+    }
+
+    /// Returns true if it has anything that Highwater has not added.
+    pub(crate) fn is_configured(&self) -> bool {
+        let mut users = self.clone();
+        users.remove_added_fields();
+        users.meta.highwater = None;
+        users != Self::default()
+    }
+
+    /// Returns true if Highwater has mapped one of the fields for another type.
+    pub(crate) fn has_other_type(&self, fields: &[Field]) -> bool {
+        let added = &self.meta.highwater_fields;
+        leaves(fields)
+            .into_iter()
+            .any(|(path, kind)| added.get(&path).is_some_and(|it| *it != mapping_of(kind)))
+    }
+
     /// Maps the fields about which the user's mapping says nothing.
     pub(crate) fn add_missing_fields(&mut self, fields: &[Field]) {
         if is_false(self.option("dynamic")) {
@@ -146,6 +172,20 @@ fn leaves(fields: &[Field]) -> Vec<(String, FieldType)> {
         }
     }
     found
+}
+
+fn vector_paths(properties: &Map<String, Value>) -> Vec<String> {
+    let mut paths = Vec::new();
+    for (name, field) in properties {
+        if matches!(field["type"].as_str(), Some("dense_vector" | "sparse_vector" | "rank_vectors"))
+        {
+            paths.push(name.clone());
+        }
+        if let Some(members) = field["properties"].as_object() {
+            paths.extend(vector_paths(members).iter().map(|path| format!("{name}.{path}")));
+        }
+    }
+    paths
 }
 
 /// The server returns `dynamic` as a string, and `enabled` as a boolean.

@@ -3,6 +3,8 @@
 //! An *unconfirmed set* has the ids that a running snapshot has not delivered yet. Each is a document
 //! `{"set": NAME, "id": ID}` in the index that also has the sink's state.
 
+use std::collections::BTreeMap;
+
 use highwater_table_sink::keyed::IdPage;
 use highwater_table_sink::search::{
     Api, Body, Cause, ERRORS, Method, Reply, UnconfirmedSet, path_segment,
@@ -13,6 +15,7 @@ use serde_json::{Value, json};
 
 use crate::Result;
 use crate::claim::superseded;
+use crate::definition::Index;
 
 const PAGE_IDS: usize = 2_000;
 const DOCUMENTS_PER_REQUEST: usize = 500;
@@ -114,13 +117,26 @@ pub(crate) async fn count(api: &Api, index: &str) -> Result<u64> {
     Ok(report.count)
 }
 
-/// Returns the exact text of each document, including the latest writes.
+/// Returns the settings and mappings that an index has now. A missing one has none.
+pub(crate) async fn definition(api: &Api, target: Target<'_>) -> Result<Index> {
+    let (Target::Opened(name) | Target::MayBeMissing(name)) = target;
+    let reply = api.get(&format!("/{}?flat_settings=true", path_segment(name))).await?;
+    let found: BTreeMap<String, Index> = reply.parse_if_found()?.unwrap_or_default();
+    match found.into_values().next() {
+        Some(index) => Ok(index),
+        None => target.check_may_be_missing().map(|()| Index::default()),
+    }
+}
+
+/// Returns the text of each document, including the latest writes.
 pub(crate) async fn documents(
     api: &Api,
     target: Target<'_>,
     ids: &[String],
 ) -> Result<Vec<Option<String>>> {
-    let path = target.path("_mget");
+    // A filter brings hidden vectors back. It also rounds long numbers, so no other index gets one.
+    let has_hidden_vectors = !definition(api, target).await?.hidden_vectors().is_empty();
+    let path = target.path(if has_hidden_vectors { "_mget?_source_includes=*" } else { "_mget" });
     let mut found = Vec::with_capacity(ids.len());
     let mut step = DOCUMENTS_PER_REQUEST;
     while found.len() < ids.len() {

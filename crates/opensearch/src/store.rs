@@ -18,6 +18,7 @@ use highwater_table_sink::search::{self, Api, ERRORS, IndexNames, STATE_INDEX, U
 
 use crate::claim::Claim;
 use crate::indexes::WritableIndex;
+use crate::ingest::Pipelines;
 use crate::{Result, bulk, mapping, read};
 
 const MAX_ID_BYTES: usize = 512;
@@ -102,6 +103,20 @@ impl KeyedStore for OpenSearchStore {
         read::documents(&self.api, self.readable(table), ids).await
     }
 
+    async fn altered_fields(&mut self, table: &Table) -> Result<Vec<String>> {
+        let index = read::definition(&self.api, self.readable(table)).await?;
+        let pipelines = Pipelines::of(&self.api, &index).await?;
+        let names = table.fields.iter().map(|field| &field.name);
+        Ok(names
+            .filter(|it| index.has_derived_source() || pipelines.may_change(it))
+            .cloned()
+            .collect())
+    }
+
+    async fn rounded_fields(&mut self, table: &Table) -> Result<Vec<String>> {
+        Ok(read::definition(&self.api, self.readable(table)).await?.hidden_vectors())
+    }
+
     async fn write(
         &mut self,
         table: &Table,
@@ -123,7 +138,7 @@ impl KeyedStore for OpenSearchStore {
         if space == Space::Rows && index.has_delayed_durability {
             self.unflushed.insert(index.alias.clone());
         }
-        bulk::write(&self.api, &index.alias, writes).await
+        search::unless_outage(space, writes, bulk::write(&self.api, &index.alias, writes).await?)
     }
 
     async fn list(&mut self, table: &Table, space: Space, cursor: Option<&str>) -> Result<IdPage> {
@@ -139,6 +154,14 @@ impl KeyedStore for OpenSearchStore {
 
     async fn open(&mut self, table: &Table) -> Result<Opened> {
         self.open_index(&table.address.container, &table.fields).await
+    }
+
+    async fn open_successor(&mut self, from: &Table, to: &Table) -> Result<Opened> {
+        self.open_copy(&from.address.container, &to.address.container, &to.fields).await
+    }
+
+    async fn hand_over(&mut self, from: &Table, to: &Table) -> Result<()> {
+        self.hand_over_aliases(&from.address.container, &to.address.container).await
     }
 
     async fn instance(&mut self, table: &Table) -> Result<Option<String>> {
@@ -162,7 +185,7 @@ impl KeyedStore for OpenSearchStore {
         if let Some(removed) = self.opened.remove(&table.address.container) {
             self.unflushed.remove(&removed.alias);
         }
-        self.remove_index(&table.address.container).await
+        self.remove_index(&table.address.container).await.map(|()| true)
     }
 
     async fn recorded_places(&mut self) -> Result<Vec<Address>> {

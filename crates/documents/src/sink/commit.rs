@@ -22,7 +22,7 @@ use highwater_table_sink::keyed::layer::{CopiedTable, SavedState};
 use highwater_table_sink::keyed::{KeyedStore, Opened, Space};
 use redb::Durability;
 
-use super::delivery::{Delivery, Output};
+use super::delivery::{Delivery, Output, Postponed};
 use super::outputs::Outputs;
 use super::placement::Placed;
 use super::renames::renamed_table;
@@ -157,13 +157,11 @@ impl<S: KeyedStore> Session<S> {
 
     /// Runs steps 2 to 4.
     async fn deliver(&mut self, rows: &SavedState) -> Result<()> {
+        self.follow_renames(rows).await?;
         let ready = std::mem::take(&mut self.outputs.ready);
         let has_resend = ready
             .keys()
             .any(|name| self.catalog.tables.get(name).is_some_and(|it| it.needs_resend));
-        for name in ready.keys() {
-            self.target.inherit_copy(rows, name);
-        }
         let obsolete = self.obsolete_copies(rows);
         let has_removals = !obsolete.is_empty() || !self.exposed.is_empty();
         // Step 2 is needed only if the documents in the target will change.
@@ -192,6 +190,25 @@ impl<S: KeyedStore> Session<S> {
         self.catalog.removed.retain(|it| copies.contains_key(it) && !rows.tables.contains_key(it));
         // Repeating a batch after a crash is cheap, but repeating all documents is not.
         self.save(if has_resend { Durability::Immediate } else { Durability::None }).await
+    }
+
+    /// Passes each ready root's former copy or its settings on. A root that the target refuses is
+    /// held, so that its former copy stays.
+    async fn follow_renames(&mut self, rows: &SavedState) -> Result<()> {
+        for (name, join) in std::mem::take(&mut self.outputs.ready) {
+            let Some(root) = rows.tables.get(&name) else { continue };
+            self.target.inherit_copy(rows, &name);
+            match self.target.inherit_settings(rows, root, join.fields()).await? {
+                Opened::Ready => {
+                    self.outputs.ready.insert(name, join);
+                }
+                Opened::Refused(reason) => {
+                    self.outputs.held.insert(root.source.clone(), Obstacle::Stopped(reason));
+                    self.needs_commit = true;
+                }
+            }
+        }
+        Ok(())
     }
 
     async fn commit_target(&mut self, state: SavedState, counter: u64) -> Result<()> {
@@ -256,12 +273,20 @@ impl<S: KeyedStore> Session<S> {
         let marks = Area::Marks(join.root());
         let output = Arc::new(Output { join, copy });
         let needs_resend = std::mem::take(&mut self.catalog.table(name).needs_resend);
-        match placed {
+        let postponed = match placed {
             Placed::Intact if !needs_resend => self.delivery(&output).send_marked().await?,
             placed => self.resend(root, &output, placed).await?,
-        }
-        // The file commits this only in step 4, after the target has confirmed the documents.
-        self.file.with_entries(move |entries| entries.clear(marks)).await
+        };
+
+        // The file commits this only in step 4, after the target has confirmed the documents. Those
+        // that it has postponed stay marked, so that the next commit retries them.
+        self.needs_commit |= !postponed.is_empty();
+        self.file
+            .with_entries(move |entries| {
+                entries.clear(marks)?;
+                postponed.iter().try_for_each(|id| entries.add(marks, id))
+            })
+            .await
     }
 
     /// Removes the documents without a root row, and sends all others. An outdated container, which
@@ -271,7 +296,7 @@ impl<S: KeyedStore> Session<S> {
         root: &CopiedTable,
         output: &Arc<Output>,
         placed: Placed,
-    ) -> Result<()> {
+    ) -> Result<Postponed> {
         let copy = &output.copy;
         // Noted first, so that a container that vanishes during the writes counts as lost.
         self.target.note_instance(copy).await?;
@@ -288,16 +313,16 @@ impl<S: KeyedStore> Session<S> {
             (Placed::Outdated, None) => self.target.store.begin_replacement(copy).await?,
             _ => Space::Rows,
         };
-        self.delivery(output).send_all(space, kept).await?;
+        let postponed = self.delivery(output).send_all(space, kept).await?;
         if space == Space::Rows {
-            return Ok(());
+            return Ok(postponed);
         }
 
         self.target.store.end_replacement(copy).await?;
         if let Opened::Refused(reason) = self.target.store.open(copy).await? {
             return Err(S::ERRORS.interrupted(reason));
         }
-        self.target.note_instance(copy).await
+        self.target.note_instance(copy).await.map(|()| postponed)
     }
 
     fn delivery(&mut self, output: &Arc<Output>) -> Delivery<'_, S> {

@@ -23,6 +23,9 @@ use crate::setting::MAX_DOCUMENT_BYTES;
 const PAGE_DOCUMENTS: usize = 5_000;
 const PAGE_BYTES: usize = 8 << 20;
 
+/// The file's ids of the rows whose documents the target has not accepted, although they may be good.
+pub(super) type Postponed = Vec<String>;
+
 /// The root rows whose documents are sent.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Scope {
@@ -42,6 +45,8 @@ enum ExtraDocuments {
 #[derive(Default)]
 struct Page {
     writes: Vec<Write>,
+    /// The file's id of the row of each write.
+    row_ids: Vec<String>,
     /// The documents that are too large. `writes` deletes them.
     oversized: Vec<Oversized>,
     /// The file's id of the last row. `None` if the page is after the end.
@@ -93,6 +98,7 @@ impl Output {
             };
             bytes += document.as_ref().map_or(0, String::len);
             page.writes.push((target_id, document));
+            page.row_ids.push(id.to_owned());
         }
         Ok(page)
     }
@@ -128,7 +134,7 @@ pub(super) struct Delivery<'a, S> {
 }
 
 impl<S: KeyedStore> Delivery<'_, S> {
-    pub(super) async fn send_marked(&mut self) -> Result<()> {
+    pub(super) async fn send_marked(&mut self) -> Result<Postponed> {
         self.send(Scope::Marked, Space::Rows).await
     }
 
@@ -141,7 +147,11 @@ impl<S: KeyedStore> Delivery<'_, S> {
     }
 
     /// Sends every document. `kept` is the result of [`Self::remove_extra`].
-    pub(super) async fn send_all(&mut self, space: Space, kept: Option<KeptRows>) -> Result<()> {
+    pub(super) async fn send_all(
+        &mut self,
+        space: Space,
+        kept: Option<KeptRows>,
+    ) -> Result<Postponed> {
         // Every document is sent again, so those that are still rejected are recorded again.
         if let Some(record) = self.target.copies.get_mut(&self.output.copy.name) {
             record.state = complete_state(kept);
@@ -151,7 +161,8 @@ impl<S: KeyedStore> Delivery<'_, S> {
     }
 
     /// Sends the documents of `scope` to `space`, which is the copy itself or its replacement.
-    async fn send(&mut self, scope: Scope, space: Space) -> Result<()> {
+    async fn send(&mut self, scope: Scope, space: Space) -> Result<Postponed> {
+        let mut postponed = Postponed::new();
         let mut last: Option<String> = None;
         loop {
             self.claimant.reporter.step()?;
@@ -161,24 +172,25 @@ impl<S: KeyedStore> Delivery<'_, S> {
                 .with_entries(move |entries| output.page(entries, scope, last.as_deref()))
                 .await?;
             if page.last.is_none() {
-                return Ok(());
+                return Ok(postponed);
             }
-            self.write(&page, space).await?;
+            postponed.extend(self.write(&page, space).await?);
             last = page.last;
         }
     }
 
     /// Writes a page. A rejected document is deleted and reported, so that no reader gets an
-    /// earlier one.
-    async fn write(&mut self, page: &Page, space: Space) -> Result<()> {
+    /// earlier one. A postponed one is only reported.
+    async fn write(&mut self, page: &Page, space: Space) -> Result<Postponed> {
+        let mut postponed = Postponed::new();
         if page.writes.is_empty() {
-            return Ok(());
+            return Ok(postponed);
         }
         let copy = &self.output.copy;
         let rejections = self.target.store.write(copy, space, &page.writes).await?;
         *self.written += page.writes.len() as u64;
 
-        let Some(record) = self.target.copies.get_mut(&copy.name) else { return Ok(()) };
+        let Some(record) = self.target.copies.get_mut(&copy.name) else { return Ok(postponed) };
         // This write supersedes the earlier rejections of its ids.
         if !record.rejected.is_empty() {
             page.writes.iter().for_each(|(id, _)| record.rejected.forget(id));
@@ -192,11 +204,17 @@ impl<S: KeyedStore> Delivery<'_, S> {
         for rejection in rejections {
             let Some((id, document)) = page.writes.get(rejection.index) else { continue };
             if let Some(document) = document {
-                record.rejected.add(id, key_label(&copy.fields, document), &rejection.reason);
+                let key = key_label(&copy.fields, document);
+                if rejection.is_postponed {
+                    record.rejected.postpone(id, key, &rejection.reason);
+                    postponed.extend(page.row_ids.get(rejection.index).cloned());
+                    continue;
+                }
+                record.rejected.add(id, key, &rejection.reason);
             }
             deletes.push(id.clone());
         }
-        self.target.delete(copy, space, deletes).await
+        self.target.delete(copy, space, deletes).await.map(|()| postponed)
     }
 
     /// Counts the extra documents, asks the guard, and deletes them in a second pass if it agrees.

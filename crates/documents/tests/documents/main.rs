@@ -94,6 +94,23 @@ async fn a_rejected_or_oversized_document_is_deleted_and_reported() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_postponed_document_stays_and_is_retried_after_a_restart() {
+    let mut pipeline = Pipeline::copied().await;
+    let before = pipeline.documents();
+    pipeline.store.server().is_postponing = true;
+    pipeline.shop.put("products", 1, None, 0, "ink");
+    pipeline.idle().await;
+    assert_eq!(pipeline.documents(), before);
+    assert!(pipeline.reports("a processor failed"));
+
+    pipeline.stop().await;
+    pipeline.store.server().is_postponing = false;
+    pipeline.idle().await;
+    pipeline.assert_equals_join();
+    assert!(!pipeline.reports("a processor failed"));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_large_fan_out_is_sent_in_pages_and_confirmed_last() {
     const ORDERS: i64 = 12_000;
 

@@ -41,6 +41,8 @@ pub(crate) struct Server {
     /// Every write, with its index.
     pub(crate) writes: Vec<(String, Write)>,
     pub(crate) largest_call: usize,
+    /// Whether the store postpones every document.
+    pub(crate) is_postponing: bool,
 }
 
 impl Server {
@@ -116,8 +118,12 @@ impl KeyedStore for Memory {
         for (index, (id, document)) in writes.iter().enumerate() {
             server.step()?;
             server.writes.push((table.name.clone(), (id.clone(), document.clone())));
+            let is_postponing = server.is_postponing;
             let documents = server.space(table, space)?;
             match document {
+                Some(_) if is_postponing => {
+                    rejections.push(Rejection::postponed(index, "a processor failed".to_owned()));
+                }
                 Some(json) if json.contains(UNFIT) => {
                     rejections.push(Rejection::new(index, "a value does not fit".to_owned()));
                 }

@@ -146,6 +146,14 @@ pub(super) fn document_of(
     format!("{{{}}}", members.join(","))
 }
 
+/// Returns a document without some of its fields, or `None` unless it is an object.
+pub(super) fn without(fields: &[Field], document: &str, names: &[String]) -> Option<String> {
+    let members = Members::parse(document)?;
+    let values =
+        fields.iter().map(|it| members.get(&it.name).filter(|_| !names.contains(&it.name)));
+    Some(document_of(fields, values))
+}
+
 /// Returns a document's key as `id=7`, marked as row data.
 pub fn key_label(fields: &[Field], document: &str) -> String {
     let members = Members::parse(document);

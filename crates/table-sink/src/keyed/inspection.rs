@@ -40,6 +40,14 @@ pub trait KeyedReader {
     /// If the store cannot be read.
     fn scan(&self, table: &Table, take: &mut dyn FnMut(&str)) -> Result<(), String>;
 
+    /// Returns the fields of a copy whose numbers the store keeps only approximately.
+    ///
+    /// # Errors
+    /// If the store cannot be read.
+    fn rounded_fields(&self, _table: &Table) -> Result<Vec<String>, String> {
+        Ok(Vec::new())
+    }
+
     /// Returns the documents that a committed state describes, if the sink nests tables.
     fn outline(&self, _state: &str) -> DocumentOutline {
         DocumentOutline::default()
@@ -72,9 +80,14 @@ impl<R: KeyedReader> KeyedCopies<R> {
     ) -> Result<Vec<(&'a TableName, String)>, Error> {
         let names: BTreeMap<_, _> = tables.iter().map(|name| (qualified(name), name)).collect();
         let mut found = Vec::new();
-        for CopiedTable { source, copy, .. } in self.state()?.tables.into_values() {
+        for CopiedTable { source, copy, instance, .. } in self.state()?.tables.into_values() {
             let Some(table) = names.get(&source) else { continue };
-            let fields = copy.fields.into_iter().filter(|field| !field.is_reversible);
+            let rounded = match instance {
+                Some(_) => self.reader.rounded_fields(&copy).map_err(Self::unreadable)?,
+                None => Vec::new(),
+            };
+            let fields = copy.fields.into_iter();
+            let fields = fields.filter(|it| !it.is_reversible || rounded.contains(&it.name));
             found.extend(fields.map(|field| (*table, field.name)));
         }
         Ok(found)

@@ -22,7 +22,7 @@
 //! |---|---|
 //! | Ids | `ids`, `template`, `pattern` |
 //! | Documents | `layout`, `document`, `pending` |
-//! | Batches | `writer` |
+//! | Batches | `writer`, `postponed` |
 //! | Migrations | `tables`, `renames`, `placement`, `rewrite` |
 //! | Removal of rows | `snapshots` |
 //! | Work that no record causes | `upkeep`, `leftovers` |
@@ -44,6 +44,7 @@ mod maintenance;
 mod pattern;
 mod pending;
 mod placement;
+mod postponed;
 mod rejected;
 mod renames;
 mod report;
@@ -73,6 +74,7 @@ pub use self::inspection::{KeyedCopies, KeyedReader};
 pub use self::invalidate::InvalidatingSink;
 use self::layer::Claimant;
 pub(crate) use self::maintenance::{OwnPlaces, has_position, move_checkpoint, start_over};
+pub(crate) use self::rejected::MAX_ROWS;
 use self::saved::SavedState;
 pub use self::store::{
     Address, Cache, Field, FieldType, IdPage, KeyedStore, Opened, Rejection, Space, Table, Write,

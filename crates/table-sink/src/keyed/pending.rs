@@ -6,13 +6,14 @@
 //! key.
 //!
 //! The writer fetches the documents of all origins before it writes any row, and passes them to
-//! `finish`.
+//! `finish`. A member that a stored document lacks is unknown, and is never taken for NULL.
 
 use std::collections::HashMap;
 
-use super::document::{Members, NULL, document_of};
+use super::document::{Members, document_of};
+use super::postponed::OUTDATED_ROW;
 use super::{Field, Write};
-use crate::state::{CopyEvent, Defect};
+use crate::state::CopyEvent;
 
 /// A new row.
 pub(super) enum PendingRow {
@@ -29,6 +30,16 @@ pub(super) enum PendingRow {
 enum Change {
     Put(PendingRow),
     Delete,
+}
+
+/// The result of the pending changes.
+#[derive(Default)]
+pub(super) struct Finished {
+    pub(super) writes: Vec<Write>,
+    /// The ids that keep their earlier documents, because those lack a value that the new ones need.
+    pub(super) outdated: Vec<String>,
+    /// An event for each row that is deleted because its earlier document was not found.
+    pub(super) events: Vec<CopyEvent>,
 }
 
 /// The last change of each id.
@@ -57,14 +68,14 @@ impl PendingWrites {
             None => PendingRow::Partial { document, origin: Some(old_id.to_owned()) },
             Some(Change::Delete) => PendingRow::Partial { document, origin: None },
             Some(Change::Put(PendingRow::Whole(earlier))) => {
-                match merge(fields, &document, earlier, None) {
+                match merge(fields, &document, earlier) {
                     Some(whole) => PendingRow::Whole(whole),
                     None => PendingRow::Partial { document, origin: None },
                 }
             }
             Some(Change::Put(PendingRow::Partial { document: earlier, origin })) => {
                 PendingRow::Partial {
-                    document: merge(fields, &document, earlier, None).unwrap_or(document),
+                    document: merge(fields, &document, earlier).unwrap_or(document),
                     origin: origin.clone(),
                 }
             }
@@ -89,51 +100,49 @@ impl PendingWrites {
         self.ids_with_origins().any(|(id, origin)| id != origin)
     }
 
-    /// Returns the writes, and an event for each row whose values were not found. Such a row is
-    /// deleted, so that no reader takes a missing value for NULL. `stored` has the documents that
-    /// exist at [`Self::origins`], by id.
-    pub(super) fn finish(
-        self,
-        fields: &[Field],
-        stored: &HashMap<String, String>,
-    ) -> (Vec<Write>, Vec<CopyEvent>) {
-        let mut writes = Vec::with_capacity(self.0.len());
-        let mut events = Vec::new();
+    /// Completes the partial rows. One whose values are unknown is never written, so that no reader
+    /// takes a missing value for NULL. `stored` has the documents that exist at [`Self::origins`].
+    pub(super) fn finish(self, fields: &[Field], stored: &HashMap<String, String>) -> Finished {
+        let mut finished = Finished::default();
         for (id, change) in self.0 {
-            let document = match change {
-                Change::Delete => None,
-                Change::Put(PendingRow::Whole(document)) => Some(document),
+            match change {
+                Change::Delete => finished.writes.push((id, None)),
+                Change::Put(PendingRow::Whole(whole)) => finished.writes.push((id, Some(whole))),
                 Change::Put(PendingRow::Partial { document, origin }) => {
                     let earlier = origin.as_ref().and_then(|origin| stored.get(origin));
-                    let whole = earlier.and_then(|it| merge(fields, &document, it, Some(NULL)));
-                    if whole.is_none() {
+                    let merged = earlier.and_then(|earlier| merge(fields, &document, earlier));
+                    let has_same_id = origin.as_ref() == Some(&id);
+                    match merged {
+                        Some(whole) if is_whole(fields, &whole) => {
+                            finished.writes.push((id, Some(whole)));
+                        }
+                        Some(_) if has_same_id => finished.outdated.push(id),
                         // If the key is unchanged, a running snapshot has yet to deliver the row,
                         // and will repair it. Otherwise it may have passed the row already, so the
                         // defect must outlast it.
-                        events.push(match origin.as_ref() == Some(&id) {
-                            true => CopyEvent::RowNotFound,
-                            false => CopyEvent::Damaged(Defect::PartialRow),
-                        });
+                        _ => {
+                            let event =
+                                if has_same_id { CopyEvent::RowNotFound } else { OUTDATED_ROW };
+                            finished.events.push(event);
+                            finished.writes.push((id, None));
+                        }
                     }
-                    whole
                 }
-            };
-            writes.push((id, document));
+            }
         }
-        (writes, events)
+        finished
     }
 }
 
-/// Supplies the members that `document` lacks from `earlier`, or else from `fallback`. Returns
+/// Supplies the members that `document` lacks from `earlier`, as far as that has them. Returns
 /// `None` unless both documents are objects.
-fn merge(
-    fields: &[Field],
-    document: &str,
-    earlier: &str,
-    fallback: Option<&str>,
-) -> Option<String> {
+fn merge(fields: &[Field], document: &str, earlier: &str) -> Option<String> {
     let own = Members::parse(document)?;
     let earlier = Members::parse(earlier)?;
-    let values = fields.iter().map(|it| own.get(&it.name).or(earlier.get(&it.name)).or(fallback));
+    let values = fields.iter().map(|it| own.get(&it.name).or_else(|| earlier.get(&it.name)));
     Some(document_of(fields, values))
+}
+
+fn is_whole(fields: &[Field], document: &str) -> bool {
+    Members::parse(document).is_some_and(|own| fields.iter().all(|it| own.get(&it.name).is_some()))
 }

@@ -39,12 +39,11 @@ impl<S: KeyedStore> KeyedWriter<S> {
 
         // The store is asked only for a copy that is new, changed or stopped.
         let is_running = self.state.tables.get(name).is_some_and(|it| it.stop.is_none());
-        if !is_running || self.placed_copy(name).as_ref() != Some(&wanted) {
-            self.remove_copy_at_other_address(&wanted).await?;
-            if let Opened::Refused(reason) = self.store.open(&wanted).await? {
-                self.stop_table(name, reason);
-                return Ok(());
-            }
+        if (!is_running || self.placed_copy(name).as_ref() != Some(&wanted))
+            && let Opened::Refused(reason) = self.open_container(next, &wanted).await?
+        {
+            self.stop_table(name, reason);
+            return Ok(());
         }
 
         let Some(table) = self.state.tables.get_mut(name) else { return Ok(()) };
@@ -109,16 +108,21 @@ impl<S: KeyedStore> KeyedWriter<S> {
         })
     }
 
-    async fn remove_copy_at_other_address(&mut self, wanted: &Table) -> Result<()> {
+    /// Opens a copy's container, and removes the copy from any other address.
+    async fn open_container(&mut self, next: &Layout, wanted: &Table) -> Result<Opened> {
+        if let refused @ Opened::Refused(_) = self.inherit_settings(next, wanted).await? {
+            return Ok(refused);
+        }
+
         let name = &wanted.name;
-        let Some(present) = self.placed_copy(name) else { return Ok(()) };
-        if present.address != wanted.address {
+        if let Some(present) = self.placed_copy(name).filter(|it| it.address != wanted.address) {
             // A replay would expect the documents at the earlier address.
             self.mark_replay_unsafe(name).await?;
+            self.store.hand_over(&present, wanted).await?;
             self.remove_documents(name).await?;
             self.note_missing_rows(name);
         }
-        Ok(())
+        self.store.open(wanted).await
     }
 
     /// Returns false if the store has lost a copy's container, or has another one in its place.

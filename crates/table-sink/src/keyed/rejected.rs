@@ -3,6 +3,8 @@
 //! A row is forgotten when it is written or deleted. A snapshot sends every row again, so at its end the rows
 //! from before its beginning are forgotten too: those that still exist were accepted, or rejected again.
 //!
+//! A *postponed* row may be good. The copy has its earlier version, and the write is retried.
+//!
 //! Only `MAX_ROWS` rows are listed. Further ones are an *overflow*, which only a whole snapshot ends.
 
 use std::collections::BTreeMap;
@@ -10,7 +12,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 /// Limits the size of the saved state.
-const MAX_ROWS: usize = 100;
+pub(crate) const MAX_ROWS: usize = 100;
 const MAX_REASON_CHARACTERS: usize = 300;
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -18,6 +20,8 @@ struct RejectedRow {
     /// The key for a warning, marked as row data.
     key: String,
     reason: String,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_postponed: bool,
 }
 
 /// The rejected rows by id. Its JSON is a stored format.
@@ -49,13 +53,35 @@ impl RejectedRows {
 
     /// Adds a row. `key` is its key as the warning shows it. The caller has called [`Self::forget`] first.
     pub fn add(&mut self, id: &str, key: String, reason: &str) {
-        let reason = format!("{reason:.MAX_REASON_CHARACTERS$}").replace(['\n', '\t'], " ");
-        if self.recent.len() + self.earlier.len() < MAX_ROWS {
-            self.recent.insert(id.to_owned(), RejectedRow { key, reason });
+        let reason = short_line(reason);
+        if self.has_room() {
+            self.recent.insert(id.to_owned(), RejectedRow { key, reason, is_postponed: false });
         } else {
             self.has_recent_overflow = true;
             self.overflow_reason = reason;
         }
+    }
+
+    /// Adds a postponed row as [`Self::add`] does. Returns false if there is no room for it.
+    pub fn postpone(&mut self, id: &str, key: String, reason: &str) -> bool {
+        let has_room = self.has_room();
+        if has_room {
+            let row = RejectedRow { key, reason: short_line(reason), is_postponed: true };
+            self.recent.insert(id.to_owned(), row);
+        }
+        has_room
+    }
+
+    pub(super) fn has_postponed(&self) -> bool {
+        self.rows().any(|row| row.is_postponed)
+    }
+
+    fn has_room(&self) -> bool {
+        self.recent.len() + self.earlier.len() < MAX_ROWS
+    }
+
+    fn rows(&self) -> impl Iterator<Item = &RejectedRow> {
+        self.recent.values().chain(self.earlier.values())
     }
 
     /// Notes that a row was written again, or deleted.
@@ -77,9 +103,16 @@ impl RejectedRows {
 
     /// Returns the warning, unless there is no row. `snapshot` names the command that reads the table again.
     pub(super) fn warning(&self, table: &str, snapshot: &str) -> Option<String> {
-        let first = self.recent.values().chain(self.earlier.values()).next();
+        // A postponed row comes first, because its cause can affect any further row.
+        let first = self.rows().min_by_key(|row| !row.is_postponed);
         let example = match first {
-            Some(RejectedRow { key, reason }) => format!("the row with key {key}: {reason}"),
+            Some(RejectedRow { key, reason, is_postponed: true }) => {
+                return Some(format!(
+                    "the copy of {table} is outdated, because the target does not accept the row with \
+                     key {key}: {reason}; the write is retried until you correct the target or the row"
+                ));
+            }
+            Some(RejectedRow { key, reason, .. }) => format!("the row with key {key}: {reason}"),
             None if self.has_overflow() => format!("rows: {}", self.overflow_reason),
             None => return None,
         };
@@ -98,4 +131,8 @@ impl RejectedRows {
              read the table again, {snapshot}"
         ))
     }
+}
+
+fn short_line(reason: &str) -> String {
+    format!("{reason:.MAX_REASON_CHARACTERS$}").replace(['\n', '\t'], " ")
 }

@@ -3,7 +3,7 @@
 //! A copy that keeps its address only changes its name. Otherwise the former copy is *retired*: it
 //! stays, without updates, until the table has been read under its new name. If another table takes
 //! the former name first, as in a rebuild that swaps two tables, its snapshot replaces those
-//! documents in place.
+//! documents in place. An index under the new name gets the settings of the former one.
 //!
 //! A table is recognised under any name by its id. The state lists copies by their own names, which
 //! follow the destination's renames, and `source` is the name in the source. A *template* is the
@@ -16,11 +16,11 @@ use std::collections::HashMap;
 use highwater_cdc::schema::SchemaChange;
 use highwater_connector::{TableDescription, TableIdentity, TableKey, schema_topic};
 
-use super::KeyedStore;
 use super::layout::Layout;
 use super::saved::CopiedTable;
 use super::tables::REPLACED;
 use super::writer::KeyedWriter;
+use super::{KeyedStore, Opened, Table};
 use crate::Result;
 use crate::event::Gap;
 use crate::state::{CopyEvent, CopyState};
@@ -64,9 +64,38 @@ impl<S: KeyedStore> KeyedWriter<S> {
 
         // A copy of the same source table can remain under another name, if the destination's
         // renames have changed.
+        let earlier = self.placed_copies(|it| it.source == description.table);
+        if let (Some(earlier), Some(address)) = (earlier.first(), address) {
+            let wanted = Table::new(name.clone(), next.fields.clone(), address);
+            if let Opened::Refused(reason) = self.store.open_successor(earlier, &wanted).await? {
+                return Err(S::ERRORS.interrupted(reason));
+            }
+            self.store.hand_over(earlier, &wanted).await?;
+        }
         self.remove_where(|it| it.source == description.table).await?;
         self.state.tables.insert(name.clone(), CopiedTable { former_name, ..table });
         Ok(())
+    }
+
+    /// Gives a table's new container the settings of the one that it had before a rename, or before
+    /// a change of the templates.
+    pub(super) async fn inherit_settings(
+        &mut self,
+        next: &Layout,
+        wanted: &Table,
+    ) -> Result<Opened> {
+        let earlier = self.placed_copy(&next.name).or_else(|| {
+            self.placed_copies(|it| it.has_id_of(&next.description)).into_iter().next()
+        });
+        match earlier.filter(|it| it.address != wanted.address) {
+            Some(earlier) => self.store.open_successor(&earlier, wanted).await,
+            None => Ok(Opened::Ready),
+        }
+    }
+
+    fn placed_copies(&self, is_wanted: impl Fn(&CopiedTable) -> bool) -> Vec<Table> {
+        let tables = self.state.tables.values().filter(|it| it.is_placed() && is_wanted(it));
+        tables.map(|it| it.copy.clone()).collect()
     }
 
     /// Returns a former name of the table that has a template, unless the present one has its own.
@@ -156,11 +185,15 @@ impl<S: KeyedStore> KeyedWriter<S> {
     /// has lost records, because the new copy is then incomplete.
     pub(super) async fn remove_retired_copies(&mut self, read: &Layout) -> Result<()> {
         // A loss of records abandons the running snapshot, so `is_reading` is then false.
-        if self.state.tables.get(&read.name).is_some_and(|it| it.state.is_reading()) {
-            self.remove_where(|it| it.has_id_of(&read.description) && it.copy.name != read.name)
-                .await?;
+        let table = self.state.tables.get(&read.name).filter(|it| it.state.is_reading());
+        let Some(successor) = table.map(|it| it.copy.clone()) else { return Ok(()) };
+
+        let is_retired =
+            |it: &CopiedTable| it.has_id_of(&read.description) && it.copy.name != read.name;
+        for retired in self.placed_copies(is_retired) {
+            self.store.hand_over(&retired, &successor).await?;
         }
-        Ok(())
+        self.remove_where(is_retired).await
     }
 }
 

@@ -3,14 +3,17 @@
 //! A new field is null, a renamed one keeps its value, and a retyped one is converted if possible. The
 //! documents go either back to `Space::Rows`, which is a rewrite *in place*, or to a *replacement*: a new
 //! container that readers see only when it is full.
+//!
+//! A value that cannot be read back from the store is never replaced by null. The table is read again instead.
 
 use std::borrow::Cow;
 use std::collections::HashSet;
 use std::hash::BuildHasher as _;
 
 use super::document::{Members, NULL, document_of, retyped};
+use super::tables::REPLACED;
 use super::writer::KeyedWriter;
-use super::{Field, FieldType, IdPage, KeyedStore, Space, Table};
+use super::{Field, FieldType, IdPage, KeyedStore, Space, Table, Write};
 use crate::Result;
 
 /// A change of a copy's fields.
@@ -52,16 +55,44 @@ impl Rewrite {
         self.kept_fields().any(|(old, new)| !old.has_type_of(new) && !is_widened_integer(old, new))
     }
 
-    /// Returns `None` unless the document is an object.
-    fn apply(&self, document: &str) -> Option<String> {
-        let members = Members::parse(document)?;
-        let values = self.to.iter().enumerate().map(|(at, new)| {
-            let old = self.old_field(at);
-            let json = old.and_then(|old| Some(retyped(members.get(&old.name)?, old, new)));
-            Some(json.unwrap_or(Cow::Borrowed(NULL)))
+    /// Returns a document with the new fields. A member that it lacks stays missing.
+    fn apply(&self, members: &Members<'_>) -> String {
+        let values = self.to.iter().enumerate().map(|(at, new)| match self.old_field(at) {
+            Some(old) => Some(retyped(members.get(&old.name)?, old, new)),
+            None => Some(Cow::Borrowed(NULL)),
         });
-        Some(document_of(&self.to, values))
+        document_of(&self.to, values)
     }
+
+    /// Rewrites the stored `documents` of `ids` for a space.
+    fn page(&self, ids: Vec<String>, documents: Vec<Option<String>>, space: Space) -> Page {
+        let mut page = Page::default();
+        for (id, document) in ids.into_iter().zip(documents) {
+            let Some(document) = document else { continue };
+            // A document that is no object is deleted.
+            let Some(members) = Members::parse(&document) else {
+                page.writes.push((id, None));
+                continue;
+            };
+
+            // The store may still have a value that it does not return. In place, the document
+            // therefore stays, and is right unless more has changed than a new null. A replacement
+            // would lose the whole document.
+            let is_whole = self.kept_fields().all(|(old, _)| members.get(&old.name).is_some());
+            if is_whole || space == Space::Replacement {
+                page.writes.push((id, Some(self.apply(&members))));
+            }
+            page.needs_read |= !is_whole && (space == Space::Replacement || !self.only_adds());
+        }
+        page
+    }
+}
+
+#[derive(Default)]
+struct Page {
+    writes: Vec<Write>,
+    /// Whether only the source can make some document right.
+    needs_read: bool,
 }
 
 fn is_widened_integer(old: &Field, new: &Field) -> bool {
@@ -80,6 +111,12 @@ impl<S: KeyedStore> KeyedWriter<S> {
             self.reopen(name).await?;
         }
         let Some(copy) = self.placed_copy(name) else { return Ok(()) };
+        self.abandon_postponed(name);
+
+        let altered = self.store.altered_fields(&rewrite.from).await?;
+        if rewrite.kept_fields().any(|(old, _)| altered.contains(&old.name)) {
+            return self.leave_to_snapshot(name, rewrite).await;
+        }
 
         // Added fields are written in place. Anything else goes into a replacement, if the store has one.
         let mut space = Space::Rows;
@@ -104,12 +141,9 @@ impl<S: KeyedStore> KeyedWriter<S> {
 
             if !ids.is_empty() {
                 let documents = self.store.get(&rewrite.from, &ids).await?;
-                let mut writes = Vec::new();
-                for (id, document) in ids.into_iter().zip(documents) {
-                    // A document that is no object becomes `None`, which deletes it.
-                    if let Some(document) = document {
-                        writes.push((id, rewrite.apply(&document)));
-                    }
+                let Page { writes, needs_read } = rewrite.page(ids, documents, space);
+                if needs_read && let Some(table) = self.state.tables.get_mut(name) {
+                    table.state.apply(REPLACED);
                 }
                 self.write_documents(&copy, space, &writes).await?;
             }
@@ -121,5 +155,22 @@ impl<S: KeyedStore> KeyedWriter<S> {
         }
 
         if space == Space::Rows { Ok(()) } else { self.end_replacement(&copy).await }
+    }
+
+    /// Has a table read again whose stored documents cannot be written back.
+    async fn leave_to_snapshot(&mut self, name: &str, rewrite: &Rewrite) -> Result<()> {
+        // A missing member means the same to readers as a null.
+        if rewrite.only_adds() {
+            return Ok(());
+        }
+        let Some(table) = self.state.tables.get_mut(name) else { return Ok(()) };
+        table.state.apply(REPLACED);
+
+        // The documents stay until the snapshot replaces them, with two exceptions. A retyped field
+        // needs a new container. A table that is not read would keep a column that is now excluded.
+        if rewrite.loses_values() || table.stop.is_some() || table.is_uncaptured {
+            self.truncate(name).await?;
+        }
+        Ok(())
     }
 }

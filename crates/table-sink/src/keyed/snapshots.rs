@@ -43,6 +43,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
             self.end_replacement(&copy).await?;
         }
 
+        self.postponed.clear(name);
         if let Some(table) = self.state.tables.get_mut(name) {
             table.rejected = RejectedRows::default();
         }
@@ -61,6 +62,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
             }
         }
 
+        self.postponed.clear(name);
         if let Some(table) = self.state.tables.get_mut(name) {
             table.instance = None;
             table.rejected = RejectedRows::default();
@@ -75,6 +77,9 @@ impl<S: KeyedStore> KeyedWriter<S> {
         if self.committed.tables.get(name).is_some_and(|it| it.has_unconfirmed_ids()) {
             self.mark_replay_unsafe(name).await?;
         }
+
+        // A retry could restore a row that this snapshot lacks.
+        self.abandon_postponed(name);
 
         let mut rows = 0;
         if table.is_placed() {

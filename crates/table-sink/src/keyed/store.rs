@@ -145,7 +145,7 @@ pub enum Space {
 /// object.
 pub type Write = (String, Option<String>);
 
-/// A document that the store will never accept as it is.
+/// A document that the store has not accepted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Rejection {
@@ -153,12 +153,19 @@ pub struct Rejection {
     pub index: usize,
     /// The cause, without any value of the document.
     pub reason: String,
+    /// Whether the store may be at fault. The earlier document then stays, and the write is retried.
+    pub is_postponed: bool,
 }
 
 impl Rejection {
-    /// Creates a rejection.
+    /// Creates the rejection of a document that is provably at fault.
     pub const fn new(index: usize, reason: String) -> Self {
-        Self { index, reason }
+        Self { index, reason, is_postponed: false }
+    }
+
+    /// Creates the rejection of a document that the store may accept later.
+    pub const fn postponed(index: usize, reason: String) -> Self {
+        Self { index, reason, is_postponed: true }
     }
 }
 
@@ -248,8 +255,21 @@ pub trait KeyedStore: Clone + Send + Sync + 'static {
     /// Returns the document of each id, in order.
     async fn get(&mut self, table: &Table, ids: &[String]) -> Result<Vec<Option<String>>>;
 
+    /// Returns the fields that [`Self::get`] may return with other values than were written, as
+    /// after an ingest pipeline. The sink never writes those values back.
+    async fn altered_fields(&mut self, _table: &Table) -> Result<Vec<String>> {
+        Ok(Vec::new())
+    }
+
+    /// Returns the fields whose numbers the store keeps only approximately. They can be written
+    /// back, but not compared.
+    async fn rounded_fields(&mut self, _table: &Table) -> Result<Vec<String>> {
+        Ok(Vec::new())
+    }
+
     /// Replaces and deletes whole documents. The ids are distinct, and a deleted one need not
-    /// exist. Returns the rejected documents, whose earlier versions the sink then deletes.
+    /// exist. Returns the rejected documents. Unless one is postponed, the sink deletes its earlier
+    /// version.
     async fn write(
         &mut self,
         table: &Table,
@@ -267,6 +287,18 @@ pub trait KeyedStore: Clone + Send + Sync + 'static {
     /// changed.
     async fn open(&mut self, _table: &Table) -> Result<Opened> {
         Ok(Opened::Ready)
+    }
+
+    /// Prepares the move of a table from the container of `from` to that of `to`. If the latter is
+    /// missing, a store whose containers have settings creates it with those of the former. This can
+    /// be repeated, and [`Self::open`] follows.
+    async fn open_successor(&mut self, _from: &Table, _to: &Table) -> Result<Opened> {
+        Ok(Opened::Ready)
+    }
+
+    /// Leads the readers of `from` to `to`, as by moving aliases, just before `from` is removed.
+    async fn hand_over(&mut self, _from: &Table, _to: &Table) -> Result<()> {
+        Ok(())
     }
 
     /// Returns a text that changes whenever the table's container is created again, or `None` if
@@ -287,8 +319,8 @@ pub trait KeyedStore: Clone + Send + Sync + 'static {
         Ok(())
     }
 
-    /// Removes the containers of a table that is gone, and returns true. By default it returns
-    /// false, and the sink deletes each document.
+    /// Removes or empties the container of a table that is gone, and returns true. By default it
+    /// returns false, and the sink deletes each document.
     async fn remove(&mut self, _table: &Table) -> Result<bool> {
         Ok(false)
     }

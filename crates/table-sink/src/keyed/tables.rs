@@ -85,6 +85,14 @@ impl<S: KeyedStore> KeyedWriter<S> {
                 TableEvent::Truncate if self.is_former_name(&layout.description) => {
                     return Ok(None);
                 }
+                // A snapshot can also be the first record under a later name, if the sink has
+                // missed the rename.
+                TableEvent::SnapshotBegin | TableEvent::SnapshotEnd
+                    if self.is_former_name(&layout.description)
+                        && self.is_outdated(&layout.description) =>
+                {
+                    return Ok(None);
+                }
                 TableEvent::SnapshotEnd => self.remove_retired_copies(layout).await?,
                 _ => {}
             }
@@ -105,12 +113,16 @@ impl<S: KeyedStore> KeyedWriter<S> {
     /// that the snapshot repairs any defect that the new version causes.
     fn should_follow_mark(&self, kind: TableEvent, layout: &Layout) -> bool {
         let description = &layout.description;
-        let mut copies = self.state.tables.values().filter(|it| it.has_id_of(description));
-        let is_outdated = copies.any(|it| it.revision > description.identity.revision);
-        if is_outdated || description.identity.is_dropped {
+        if self.is_outdated(description) || description.identity.is_dropped {
             return false;
         }
         kind == TableEvent::SnapshotBegin || !self.state.tables.contains_key(&layout.name)
+    }
+
+    /// Returns true if a copy has followed a later description of the same table.
+    fn is_outdated(&self, description: &TableDescription) -> bool {
+        let mut copies = self.state.tables.values().filter(|it| it.has_id_of(description));
+        copies.any(|it| it.revision > description.identity.revision)
     }
 
     /// Gives a table a state even if it has no description, so that its defect is remembered.

@@ -1,5 +1,5 @@
-//! The work that no record causes: noticing a lost state or copy, retrying stopped tables, hiding
-//! excluded columns, and requesting reads.
+//! The work that no record causes: noticing a lost state or copy, retrying stopped tables and
+//! postponed writes, hiding excluded columns, and requesting reads.
 //!
 //! A *read* is a snapshot of one table, which repairs its copy's defect. No read is requested for a
 //! table that is *stopped*, whose records the sink leaves out; *uncaptured*, which the source no
@@ -76,6 +76,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
         if traffic == Traffic::CaughtUp {
             self.follow_newest_versions(&names).await?;
         }
+        self.retry_postponed().await?;
         self.request_reads().await?;
         self.review_leftovers().await
     }

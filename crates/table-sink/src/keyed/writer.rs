@@ -26,9 +26,10 @@ use highwater_destination::internal::rebuilds_of;
 use highwater_destination::selection::Selection;
 use highwater_destination::{Destination, Entry, Reporter, Round, Traffic, Written};
 
-use super::document::key_label;
+use super::document::{key_label, without};
 use super::layout::{ChangedRows, Layout};
-use super::pending::{PendingRow, PendingWrites};
+use super::pending::{Finished, PendingRow, PendingWrites};
+use super::postponed::{OUTDATED_ROW, PostponedWrites};
 use super::saved::SavedState;
 use super::upkeep::Upkeep;
 use super::{EntryKind, KeyedStore, Space, Table, Write};
@@ -65,6 +66,7 @@ pub struct KeyedWriter<S> {
     /// The layout that each copy is known to follow, by the table's name in the source.
     pub(super) layouts: HashMap<String, Arc<Layout>>,
     pub(super) upkeep: Upkeep,
+    pub(super) postponed: PostponedWrites,
     /// The rows that the ends of snapshots have deleted in this task.
     pub(super) swept_rows: u64,
     pub(super) accepts_keyless_tables: bool,
@@ -101,6 +103,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
             descriptions: Descriptions::default(),
             layouts: HashMap::new(),
             upkeep: Upkeep::default(),
+            postponed: PostponedWrites::default(),
             swept_rows: 0,
             accepts_keyless_tables: false,
             generation: None,
@@ -155,7 +158,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
             return Ok(());
         }
 
-        // There is no copy for a stopped or unknown table, or for the truncate of a former name.
+        // There is no copy for a stopped or unknown table, or for the marks of a former name.
         match (kind, self.copy_of_mark(kind, event).await?) {
             (TableEvent::Gap(gap), _) => {
                 self.state.note(event.qualified_table(), &CopyEvent::Gap(gap));
@@ -249,27 +252,27 @@ impl<S: KeyedStore> KeyedWriter<S> {
             if pending.moves_values() {
                 self.mark_replay_unsafe(&name).await?;
             }
-            let Some(table) = self.state.tables.get_mut(&name) else { continue };
+            let Some(copy) = self.state.tables.get(&name).map(|it| it.copy.clone()) else {
+                continue;
+            };
+            let stored = self.earlier_documents(&copy, pending.origins()).await?;
+            let Finished { writes, outdated, events } = pending.finish(&copy.fields, &stored);
 
-            let origins = pending.origins();
-            let mut stored = HashMap::new();
-            if !origins.is_empty() {
-                let documents = self.store.get(&table.copy, &origins).await?;
-                let pairs = origins.into_iter().zip(documents);
-                stored.extend(pairs.filter_map(|(id, document)| Some((id, document?))));
-            }
-            let (writes, events) = pending.finish(&table.copy.fields, &stored);
+            let Some(table) = self.state.tables.get_mut(&name) else { continue };
             // The events report partial rows without a stored document. That is no defect if rows
             // expire.
             if !self.store.expires() {
                 events.into_iter().for_each(|event| table.state.apply(event));
             }
+            if !outdated.is_empty() {
+                table.state.apply(OUTDATED_ROW);
+            }
 
-            let copy = table.copy.clone();
             // The end of a running snapshot deletes the rows whose ids are still unconfirmed. A row
-            // that is written during the snapshot must survive that.
+            // that has changed during the snapshot must survive that.
             if table.has_unconfirmed_ids() {
-                let confirmed: Vec<_> = writes.iter().map(|(id, _)| (id.clone(), None)).collect();
+                let changed = writes.iter().map(|(id, _)| id).chain(&outdated);
+                let confirmed: Vec<_> = changed.map(|id| (id.clone(), None)).collect();
                 self.write_ids(&copy, Space::Unconfirmed, &confirmed).await?;
             }
             self.write_documents(&copy, Space::Rows, &writes).await?;
@@ -277,8 +280,32 @@ impl<S: KeyedStore> KeyedWriter<S> {
         Ok(())
     }
 
+    /// Returns the last document of each id that has one, without the values that the store alters.
+    async fn earlier_documents(
+        &mut self,
+        copy: &Table,
+        ids: Vec<String>,
+    ) -> Result<HashMap<String, String>> {
+        let mut found = HashMap::new();
+        if ids.is_empty() {
+            return Ok(found);
+        }
+
+        let altered = self.store.altered_fields(copy).await?;
+        let documents = self.store.get(copy, &ids).await?;
+        for (id, stored) in ids.into_iter().zip(documents) {
+            let document = match self.postponed.get(&copy.name, &id) {
+                Some(postponed) => Some(postponed.clone()),
+                None if altered.is_empty() => stored,
+                None => stored.and_then(|it| without(&copy.fields, &it, &altered)),
+            };
+            found.extend(document.map(|document| (id, document)));
+        }
+        Ok(found)
+    }
+
     /// Writes rows. A rejected one is deleted and reported, so that no reader gets its earlier
-    /// version.
+    /// version. A postponed one is reported and retried.
     pub(super) async fn write_documents(
         &mut self,
         copy: &Table,
@@ -289,6 +316,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
             return Ok(());
         }
         let rejections = self.store.write(copy, space, writes).await?;
+        self.postponed.supersede(&copy.name, writes);
         let Some(table) = self.state.tables.get_mut(&copy.name) else { return Ok(()) };
         if !table.rejected.is_empty() {
             writes.iter().for_each(|(id, _)| table.rejected.forget(id));
@@ -299,8 +327,15 @@ impl<S: KeyedStore> KeyedWriter<S> {
             let Some((id, Some(document))) = writes.get(rejection.index) else {
                 return Err(Self::rejected_id(copy, &rejection.reason));
             };
-            table.rejected.add(id, key_label(&copy.fields, document), &rejection.reason);
-            deletes.push((id.clone(), None));
+            let key = key_label(&copy.fields, document);
+            if !rejection.is_postponed {
+                table.rejected.add(id, key, &rejection.reason);
+                deletes.push((id.clone(), None));
+            } else if table.rejected.postpone(id, key, &rejection.reason) {
+                self.postponed.add(&copy.name, id, document);
+            } else {
+                table.state.apply(OUTDATED_ROW);
+            }
         }
         self.write_ids(copy, space, &deletes).await
     }
@@ -357,6 +392,7 @@ impl<S: KeyedStore> Destination for KeyedWriter<S> {
     type Item = EntryKind;
 
     async fn recover(&mut self) -> Result<()> {
+        self.note_lost_postponed();
         let names: Vec<_> = self.state.tables.keys().cloned().collect();
         for name in names {
             self.reopen(&name).await?;

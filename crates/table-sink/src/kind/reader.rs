@@ -62,6 +62,18 @@ impl<K: StoreKind> KeyedReader for BlockingReader<K> {
         )
     }
 
+    fn rounded_fields(&self, table: &Table) -> Result<Vec<String>, String> {
+        let mut fields = Vec::new();
+        self.run(
+            async |mut store, sender| {
+                let _ = sender.send(store.rounded_fields(table).await?);
+                Ok(())
+            },
+            |found| fields = found,
+        )?;
+        Ok(fields)
+    }
+
     fn outline(&self, state: &str) -> DocumentOutline {
         (self.stored_outline)(state)
     }

@@ -1,6 +1,8 @@
 //! Divides writes among requests, and narrows a failed request down to the documents at fault. No I/O.
 
-use crate::keyed::Rejection;
+use super::ERRORS;
+use crate::Result;
+use crate::keyed::{MAX_ROWS, Rejection, Space, Write};
 
 /// Stays below 10 MiB, the limit of the smallest instances of Amazon's OpenSearch service.
 const BATCH_BYTES: usize = 8 << 20;
@@ -52,6 +54,11 @@ impl Batches {
         self.rejections.push(Rejection::new(position, reason));
     }
 
+    /// Leaves one write, which may be good, to a later retry.
+    pub fn postpone(&mut self, position: usize, reason: String) {
+        self.rejections.push(Rejection::postponed(position, reason));
+    }
+
     /// Handles a batch that was rejected as a whole: its halves are sent again, or its only write is
     /// rejected.
     pub fn split(&mut self, mut batch: Vec<usize>, reason: &str) {
@@ -69,11 +76,47 @@ impl Batches {
     }
 }
 
+/// Returns the rejections of some writes, or an error if they show that the whole index is failing.
+///
+/// # Errors
+/// If writes are postponed and no document was accepted, unless the sink can keep them for a retry.
+/// It cannot keep many, and must not publish a replacement without them.
+pub fn unless_outage(
+    space: Space,
+    writes: &[Write],
+    rejections: Vec<Rejection>,
+) -> Result<Vec<Rejection>> {
+    let documents = writes.iter().filter(|(_, document)| document.is_some()).count();
+    let postponed: Vec<_> = rejections.iter().filter(|it| it.is_postponed).collect();
+    if let Some(first) = postponed.first()
+        && rejections.len() == documents
+        && (space != Space::Rows || postponed.len() > MAX_ROWS)
+    {
+        return Err(ERRORS.interrupted(format!("the index accepts no document: {}", first.reason)));
+    }
+    Ok(rejections)
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn only_an_index_that_accepts_nothing_holds_up_the_destination() {
+        for (space, documents, postponed, is_outage) in [
+            (Space::Rows, 1, 1, false),
+            (Space::Rows, 500, 499, false),
+            (Space::Rows, 500, 500, true),
+            (Space::Replacement, 2, 1, false),
+            (Space::Replacement, 1, 1, true),
+        ] {
+            let writes = vec![(String::new(), Some(String::new())); documents];
+            let failed = (0..postponed).map(|at| Rejection::postponed(at, String::new())).collect();
+            assert_eq!(unless_outage(space, &writes, failed).is_err(), is_outage);
+        }
+    }
 
     proptest! {
         #![proptest_config(highwater_testkit::config(200))]

@@ -13,7 +13,7 @@ mod unconfirmed;
 use highwater_destination::ErrorCodes;
 
 pub use self::api::{Api, Body, Cause, Method, Reply, access_denied};
-pub use self::batches::Batches;
+pub use self::batches::{Batches, unless_outage};
 pub use self::names::{IndexNames, OWN_PREFIX, digest, new_token, path_segment};
 pub use self::ownership::{Ownership, Tenant};
 pub use self::unconfirmed::UnconfirmedSet;

@@ -11,9 +11,14 @@ pub struct Ownership {
     pub index: String,
     /// Whether someone else has created the index, so that it outlives its table.
     pub is_adopted: bool,
-    /// Whether the sink's name has passed to a new sink, which has no right to the index.
+    /// Whether the sink has no right to the index any more, because it has emptied the index for
+    /// good, or because its name has passed to a new sink.
     #[serde(default)]
     pub has_ended: bool,
+    /// Whether the settings are those of another index that still serves readers. Deleting this one
+    /// then loses none.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_copied_settings: bool,
 }
 
 impl Ownership {
@@ -24,7 +29,13 @@ impl Ownership {
             index: index.to_owned(),
             is_adopted: false,
             has_ended: false,
+            has_copied_settings: false,
         }
+    }
+
+    /// Returns the record of an index that the sink creates with the settings of another.
+    pub fn copied(connector: &str, index: &str) -> Self {
+        Self { has_copied_settings: true, ..Self::created(connector, index) }
     }
 
     /// Returns the record of an index that was empty, or that the user has agreed to overwrite.

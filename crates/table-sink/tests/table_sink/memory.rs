@@ -43,6 +43,9 @@ pub(crate) struct Server {
     pub(crate) failures: BTreeSet<usize>,
     pub(crate) refusal: Option<String>,
     pub(crate) expires: bool,
+    /// The store postpones a document that has this text.
+    pub(crate) postponed_text: Option<&'static str>,
+    pub(crate) altered_fields: Vec<String>,
     pub(crate) restarts: usize,
     /// The number of writes of a document, and of other changes.
     steps: usize,
@@ -135,6 +138,10 @@ impl KeyedStore for Memory {
         Ok(ids.iter().map(|id| rows.get(id).cloned()).collect())
     }
 
+    async fn altered_fields(&mut self, _table: &Table) -> Result<Vec<String>> {
+        Ok(self.server().altered_fields.clone())
+    }
+
     async fn write(
         &mut self,
         table: &Table,
@@ -149,8 +156,12 @@ impl KeyedStore for Memory {
         let mut rejections = Vec::new();
         for ((id, document), index) in sorted {
             server.step()?;
+            let postponed_text = server.postponed_text;
             let rows = server.space(&table.address.container, space);
             match document {
+                Some(json) if postponed_text.is_some_and(|text| json.contains(text)) => {
+                    rejections.push(Rejection::postponed(index, "a processor failed".to_owned()));
+                }
                 Some(json) if json.contains(UNFIT) => {
                     rejections.push(Rejection::new(index, "a value does not fit".to_owned()));
                 }

@@ -91,3 +91,21 @@ async fn a_renamed_table_can_keep_its_address() {
     assert_eq!(pipeline.ids(), ["t:2"]);
     assert_eq!(pipeline.fact("warnings"), None);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_former_index_serves_readers_until_the_new_one_is_full() {
+    let mut pipeline = Pipeline::new();
+    pipeline.snapshot(&[json!({ "id": "1" })]);
+    let former = pipeline.table.clone();
+    pipeline.migrate(|table| "s.u".clone_into(&mut table.table));
+
+    let renamed = std::mem::replace(&mut pipeline.table, former);
+    pipeline.snapshot(&[]);
+    pipeline.settle().await;
+    assert_eq!(pipeline.rows("s.t").len(), 1);
+
+    pipeline.table = renamed;
+    pipeline.snapshot(&[json!({ "id": "1" })]);
+    pipeline.settle().await;
+    assert_eq!([pipeline.rows("s.t").len(), pipeline.rows("s.u").len()], [0, 1]);
+}

@@ -193,6 +193,11 @@ impl Pipeline {
         server.space(container, Space::Rows).values().map(|it| it.parse().unwrap()).collect()
     }
 
+    /// Returns a pair of the id and one column's value for each row of `s.t`.
+    pub(crate) fn ids_and_values(&self, column: &str) -> Value {
+        self.rows("s.t").iter().map(|row| json!([row["id"], row[column]])).collect()
+    }
+
     /// Adds keys as an application does, in a store without containers.
     pub(crate) fn plant(&self, ids: &[&str]) {
         let keys = ids.iter().map(|id| ((*id).to_owned(), "{}".to_owned()));

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use highwater_connector::Column;
 use highwater_table_sink::keyed::Space;
 use serde_json::Value::Null;
 use serde_json::json;
@@ -28,6 +29,83 @@ async fn a_rejected_row_is_removed_and_named_until_it_is_corrected() {
     pipeline.settle().await;
     assert_eq!(pipeline.rows("s.t").len(), 2);
     assert_eq!(pipeline.fact("warnings"), None);
+}
+
+/// Returns a pipeline whose store has postponed an update of column `a` in row 1.
+async fn with_postponed_update() -> Pipeline {
+    let mut pipeline = Pipeline::new();
+    pipeline.snapshot(&[json!({ "id": "1", "a": "old" })]);
+    pipeline.settle().await;
+    pipeline.store.server().postponed_text = Some("new");
+    pipeline.append("u", &Null, &json!({ "id": "1", "a": "new", "b": null }));
+    pipeline.idle().await;
+    pipeline
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_postponed_write_keeps_its_document_and_is_retried_without_a_read() {
+    let mut pipeline = with_postponed_update().await;
+    pipeline.append("u", &Null, &json!({ "id": "1", "b": "later" }));
+    pipeline.append("c", &Null, &json!({ "id": "2" }));
+    pipeline.idle().await;
+    assert_eq!(pipeline.ids_and_values("a"), json!([["1", "old"], ["2", null]]));
+    assert!(pipeline.fact("warnings").unwrap().contains("the write is retried"));
+
+    pipeline.store.server().postponed_text = None;
+    pipeline.idle().await;
+    assert_eq!(pipeline.rows("s.t")[0], json!({ "id": "1", "a": "new", "b": "later" }));
+    assert_eq!(pipeline.fact("warnings"), None);
+    assert!(pipeline.worker.repairs.lock().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_restores_no_removed_row() {
+    for (op, before) in [("d", json!({ "id": "1" })), ("t", Null)] {
+        let mut pipeline = with_postponed_update().await;
+        pipeline.append(op, &before, &Null);
+        pipeline.settle().await;
+        pipeline.store.server().postponed_text = None;
+        pipeline.idle().await;
+        assert!(pipeline.rows("s.t").is_empty());
+        assert_eq!(pipeline.fact("warnings"), None);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restart_or_a_migration_leaves_a_postponed_write_to_a_read() {
+    let mut restarted = with_postponed_update().await;
+    restarted.task = None;
+    let mut migrated = with_postponed_update().await;
+    migrated.migrate(|table| "c".clone_into(&mut table.columns[2].name));
+
+    for mut pipeline in [restarted, migrated] {
+        pipeline.idle().await;
+        assert_eq!(pipeline.ids_and_values("a"), json!([["1", "old"]]));
+        assert_eq!(*pipeline.worker.repairs.lock(), ["s.t"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_value_that_cannot_be_read_back_is_never_written() {
+    // The store either hides the value, or declares that it has changed it.
+    for (stored, altered) in
+        [(r#"{"id":"1","b":"old"}"#, None), (r#"{"id":"1","a":"A","b":"old"}"#, Some("a"))]
+    {
+        let mut pipeline = Pipeline::new();
+        pipeline.snapshot(&[json!({ "id": "1", "a": "a", "b": "old" })]);
+        pipeline.settle().await;
+        pipeline.store.server().space("s.t", Space::Rows).insert("1".to_owned(), stored.to_owned());
+        pipeline.store.server().altered_fields.extend(altered.map(str::to_owned));
+
+        pipeline.append("u", &Null, &json!({ "id": "1", "b": "new" }));
+        pipeline.migrate(|table| {
+            let added = Column { name: "c".to_owned(), id: None, ..table.columns[1].clone() };
+            table.columns.push(added);
+        });
+        pipeline.idle().await;
+        assert_eq!(pipeline.rows("s.t")[0].to_string(), stored);
+        assert_eq!(*pipeline.worker.repairs.lock(), ["s.t"]);
+    }
 }
 
 #[tokio::test(start_paused = true)]
