@@ -1,5 +1,6 @@
 """The scenarios of removed destinations and lost bookkeeping. A store's test file derives a class."""
 
+import json
 import shutil
 
 from testing.e2e.keyed.harness import KeyedTest
@@ -74,6 +75,29 @@ class Lifecycle(KeyedTest):
         self.has("salaries", [SALARY])
         self.store.remove("salaries", 1)
         self.eventually("the warning has ended", lambda: LEFTOVER not in self.status())
+
+    def test_a_recovery_gives_a_newly_listed_destination_no_right(self) -> None:
+        self.write({"copy": self.login("copy")})
+        self.apply("--yes")
+        self.expect("orders", "1|old order")
+        self.lose_data_folder()
+        self.store.put("orders", THEIRS)
+        self.write({"copy": self.login("copy"), "store": self.destination()})
+        self.apply("--recover", "--yes", "--reveal-missing", code=3)
+        self.assertEqual(self.store.rows("orders"), [THEIRS])
+
+    def test_two_sources_never_share_a_later_table(self) -> None:
+        self.deliver()
+        self.sql("CREATE TABLE notes (id int PRIMARY KEY)", "other")
+        second = {"name": "second", "source": self.login("other"), "destinations": {"store": self.destination()}}
+        self.file.write_text(json.dumps(second))
+        self.apply("--yes")
+        self.mirrors("orders")
+
+        self.sql("CREATE TABLE orders (id int PRIMARY KEY, note text); INSERT INTO orders VALUES (1, 'other')", "other")
+        path = "/connectors/second-store/status"
+        self.eventually("the table stops", lambda: "connector shop-store" in str(self.server.rest("GET", path)))
+        self.mirrors("orders")
 
     def test_another_server_s_connector_keeps_its_name(self) -> None:
         self.deliver(tables=["orders"])

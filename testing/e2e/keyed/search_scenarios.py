@@ -6,6 +6,7 @@ import threading
 from typing import ClassVar
 
 from testing.e2e.keyed.harness import KeyedTest
+from testing.support import mysql
 from testing.support.paths import REPOSITORY
 from testing.support.search import Meilisearch
 
@@ -141,3 +142,141 @@ class Indexes(KeyedTest):
         self.write({"store": self.destination(url=url.replace("http:", "https:"))})
         done = self.server.run(["pipeline", "plan", self.file])
         self.assertIn("check that the server uses TLS", done.stdout + done.stderr)
+
+
+class Settings(KeyedTest):
+    """The user's settings outlive migrations. A subclass has the methods that differ between the servers."""
+
+    def configure(self, table: str) -> None:
+        """Changes the settings of an index that Highwater has created."""
+        raise NotImplementedError
+
+    def is_configured(self, table: str) -> bool:
+        """Returns whether an index has the settings of `configure`."""
+        raise NotImplementedError
+
+    def start(self, **keys: object) -> None:
+        """Copies the shop, and configures the index of its orders."""
+        self.deliver(None, 0, **keys)
+        self.eventually("the order arrives", lambda: self.store.rows("orders"))
+        self.configure("orders")
+
+    def has_settings(self, table: str) -> None:
+        """Waits for a table's rows, and checks that its index has the settings."""
+        self.mirrors(table)
+        self.assertTrue(self.is_configured(table))
+
+    def lacks_index(self, table: str) -> None:
+        """Waits until a table's index is deleted."""
+        self.eventually(f"{table} has no index", lambda: f"shop_{table}" not in str(self.store.index_names()))
+
+    def test_a_renamed_table_keeps_the_settings(self) -> None:
+        self.start()
+        self.sql("ALTER TABLE orders RENAME TO sales; INSERT INTO sales VALUES (2, 'renamed')")
+        self.has_settings("sales")
+        self.has("orders", [])
+
+    def test_two_renames_a_kill_and_another_schema(self) -> None:
+        self.start()
+        self.sql("ALTER TABLE orders RENAME TO sales; INSERT INTO sales VALUES (2, 'first')")
+        self.eventually("the new index exists", lambda: "shop_sales" in str(self.store.index_names()))
+        self.server.kill()
+        self.sql("ALTER TABLE sales RENAME TO deals; INSERT INTO deals VALUES (3, 'second')")
+        self.restart()
+        self.has_settings("deals")
+        self.has("orders", [])
+        self.has("sales", [])
+
+        self.sql("CREATE SCHEMA old; ALTER TABLE deals SET SCHEMA old; INSERT INTO old.deals VALUES (4, 'moved')")
+        self.eventually("the row arrives", lambda: len(self.store.rows("deals")) == 4)
+        self.assertTrue(self.is_configured("deals"))
+        self.verify()
+        self.export_has_empty_plan()
+
+    def test_a_new_table_takes_the_former_name(self) -> None:
+        self.start()
+        self.sql("""
+            BEGIN; ALTER TABLE orders RENAME TO archive; CREATE TABLE orders (LIKE archive INCLUDING ALL);
+            INSERT INTO orders VALUES (2, 'new'); COMMIT""")
+        self.has_settings("orders")
+        self.has_settings("archive")
+        self.verify()
+
+    def test_rebuilds_keep_the_settings_of_the_name(self) -> None:
+        self.start()
+        for note, exchange in (
+            ("set aside", "ALTER TABLE orders RENAME TO earlier; ALTER TABLE work RENAME TO orders"),
+            ("dropped", "DROP TABLE orders; ALTER TABLE work RENAME TO orders"),
+        ):
+            self.sql(f"CREATE TABLE work (id int PRIMARY KEY, note text); INSERT INTO work VALUES (1, '{note}')")
+            self.mirrors("work")
+            self.sql(f"BEGIN; {exchange}; COMMIT")
+            self.has_settings("orders")
+            self.lacks_index("work")
+        self.sql("DROP TABLE earlier")
+        self.lacks_index("earlier")
+        self.verify()
+
+    def test_renames_in_mariadb(self) -> None:
+        source = mysql.Database()
+        self.addCleanup(source.stop)
+        source.start()
+        source.run("""
+            CREATE DATABASE shop; USE shop;
+            CREATE TABLE orders (id int PRIMARY KEY, note text); INSERT INTO orders VALUES (1, 'first');
+            CREATE TABLE shadow LIKE orders; INSERT INTO shadow VALUES (2, 'second')""")
+        url = f"mysql://{mysql.CAPTURE}@127.0.0.1:{source.port}/shop"
+        self.write({"store": self.destination()}, url=url, password=mysql.CAPTURE_PASSWORD)
+        self.apply("--yes")
+        self.has("orders", [{"id": 1, "note": "first"}])
+        self.configure("orders")
+
+        source.run("RENAME TABLE orders TO spare, shadow TO orders, spare TO shadow", "shop")
+        self.has("orders", [{"id": 2, "note": "second"}])
+        self.has("shadow", [{"id": 1, "note": "first"}])
+        source.run("RENAME TABLE orders TO sales", "shop")
+        self.has("sales", [{"id": 2, "note": "second"}])
+        self.assertTrue(self.is_configured("sales"))
+        self.lacks_index("spare")
+        self.verify()
+
+    def test_edits_of_the_names_keep_the_settings(self) -> None:
+        rows = [{"id": 1, "note": "old order"}]
+        self.start(tables=["orders"])
+        for index, keys in ("sales", {}), ("new_sales", {"indexes": "shop_new_{table}"}):
+            self.deliver(None, 0, tables=["orders"], rename={"orders": "sales"}, **keys)
+            self.has(index, rows)
+            self.assertTrue(self.is_configured(index))
+        self.has("sales", [])
+        self.verify()
+
+    def test_a_root_of_documents_keeps_the_settings(self) -> None:
+        self.start(documents={"orders": {"customer": {"one": "customers", "by": "id"}}})
+        self.sql("ALTER TABLE orders RENAME TO sales; UPDATE sales SET note = 'renamed'")
+        self.eventually("the change arrives", lambda: "renamed" in str(self.store.rows("sales")))
+        self.assertTrue(self.is_configured("sales"))
+        self.has("orders", [])
+        self.verify()
+
+    def test_a_rename_onto_a_foreign_index_loses_nothing(self) -> None:
+        theirs = {"id": 9, "note": "of another program"}
+        self.start(overwrite=True)
+        self.store.put("sales", theirs)
+        self.sql("ALTER TABLE orders RENAME TO sales; UPDATE customers SET name = 'Grace'")
+        self.reports("delete that index")
+        self.mirrors("customers")
+        self.assertEqual(self.store.rows("sales"), [theirs])
+        self.assertEqual(self.store.rows("orders"), [{"id": 1, "note": "old order"}])
+
+    def test_the_emptied_index_of_a_dropped_table_is_the_user_s_again(self) -> None:
+        theirs = {"id": 9, "note": "of another program"}
+        self.start()
+        self.sql("DROP TABLE orders; UPDATE customers SET name = 'Grace'")
+        self.has("orders", [])
+        self.verify()
+        self.assertTrue(self.is_configured("orders"))
+
+        self.store.put("orders", theirs)
+        self.sql("CREATE TABLE orders (id int PRIMARY KEY); INSERT INTO orders VALUES (9)")
+        self.reports("public.orders is stopped")
+        self.assertEqual(self.store.rows("orders"), [theirs])

@@ -1,10 +1,10 @@
 """The shared scenarios on Meilisearch, and its settings and keys."""
 
-# suite: only=MainPath part=keyed/meilisearch
+# suite: only=MainPath,a_renamed_table_keeps_the_settings part=keyed/meilisearch
 # suite: part=keyed/meilisearch full
 
 from testing.e2e.keyed import lifecycle_scenarios, scenarios, search_scenarios
-from testing.e2e.keyed.meilisearch_store import MeilisearchStore
+from testing.e2e.keyed.meilisearch_store import MeilisearchStore, index_of
 
 
 class MainPath(scenarios.MainPath):
@@ -29,6 +29,17 @@ class Operations(scenarios.Operations):
 
 class Lifecycle(lifecycle_scenarios.Lifecycle):
     start_store = MeilisearchStore
+
+
+class Settings(search_scenarios.Settings):
+    start_store = MeilisearchStore
+
+    def configure(self, table):
+        settings = {"synonyms": {"ancient": ["old"]}, "displayedAttributes": ["id"]}
+        self.store.server.task("PATCH", f"{index_of(table)}/settings", settings)
+
+    def is_configured(self, table):
+        return self.store.server.call("GET", f"{index_of(table)}/settings/synonyms") == {"ancient": ["old"]}
 
 
 class Indexes(search_scenarios.Indexes):

@@ -7,7 +7,10 @@ import http.server
 import threading
 
 from testing.e2e.keyed import lifecycle_scenarios, scenarios, search_scenarios
+from testing.e2e.keyed.harness import KeyedTest
 from testing.e2e.keyed.opensearch_store import OpenSearchStore
+
+FIELD_LIMIT = "index.mapping.total_fields.limit"
 
 
 class MainPath(scenarios.MainPath):
@@ -28,6 +31,102 @@ class Operations(scenarios.Operations):
 
 class Lifecycle(lifecycle_scenarios.Lifecycle):
     start_store = OpenSearchStore
+
+
+class Settings(search_scenarios.Settings):
+    start_store = OpenSearchStore
+
+    def configure(self, table):
+        call = self.store.server.call
+        call("PUT", f"/shop_{table}/_settings", {"refresh_interval": "7s"})
+        call("PUT", f"/shop_{table}/_mapping", {"properties": {"remark": {"type": "alias", "path": "note"}}})
+        (index,) = call("GET", f"/shop_{table}")
+        call("PUT", f"/{index}/_alias/first_order", {"filter": {"term": {"id": 1}}})
+
+    def is_configured(self, table):
+        (index,) = self.store.server.call("GET", f"/shop_{table}").values()
+        return (
+            index["settings"]["index"].get("refresh_interval") == "7s" and "remark" in index["mappings"]["properties"]
+        )
+
+    def test_an_alias_follows_a_renamed_table(self):
+        self.start()
+        self.sql("ALTER TABLE orders RENAME TO sales; UPDATE sales SET note = 'new'; INSERT INTO sales VALUES (2)")
+        expected = [{"id": 1, "note": "new"}]
+        self.eventually("the alias has the change", lambda: self.store.search("first_order") == expected)
+
+
+class IngestPipelines(KeyedTest):
+    start_store = OpenSearchStore
+
+    def define(self, *processors):
+        self.store.server.call("PUT", "/_ingest/pipeline/tidy", {"processors": processors})
+
+    def start(self, *processors, **keys):
+        self.define(*processors)
+        self.store.server.call("PUT", "/shop_orders", {"settings": {"index.default_pipeline": "tidy"}})
+        self.deliver(**keys)
+        self.eventually("the order arrives", lambda: self.store.rows("orders"))
+
+    def notes(self):
+        return {row["id"]: row["note"] for row in self.store.rows("orders")}
+
+    def check_outages(self, **keys):
+        self.start(**keys)
+        for note, processor, cause in (
+            ("missing", None, "does not exist"),
+            ("broken", {"script": {"source": "ctx.absent.length()"}}, "script_exception"),
+            ("failing", {"fail": {"message": "down"}}, "fail_processor_exception"),
+            ("unfit", {"set": {"field": "note", "value": {"a": 1}}}, "mapper_parsing_exception"),
+        ):
+            earlier = self.notes()
+            if processor:
+                self.define(processor)
+            else:
+                self.store.server.call("DELETE", "/_ingest/pipeline/tidy")
+            self.sql(f"UPDATE orders SET note = '{note}'")
+            self.reports(cause)
+            self.assertEqual(self.notes(), earlier)
+            self.define()
+            self.eventually("the write arrives", lambda note=note: self.notes() == {1: note})
+        self.verify()
+
+    def test_a_missing_or_broken_pipeline_deletes_nothing(self):
+        self.check_outages()
+
+    def test_a_missing_or_broken_pipeline_deletes_no_joined_document(self):
+        self.check_outages(documents={"orders": {"customer": {"one": "customers", "by": "id"}}})
+
+    def test_one_failing_row_holds_up_no_other(self):
+        fail = {"fail": {"if": "ctx.note == 'bad'", "message": "no"}}
+        self.start(fail, {"trim": {"field": "note"}})
+        self.sql("INSERT INTO orders VALUES (4711, 'bad')")
+        self.reports("4711")
+        self.sql("INSERT INTO orders VALUES (4712, NULL)")
+        self.reports("4712")
+        self.sql("INSERT INTO orders VALUES (2, 'good')")
+        self.eventually("the good row arrives", lambda: self.notes() == {1: "old order", 2: "good"})
+
+    def test_a_row_beyond_the_limit_on_fields_arrives_once_that_is_raised(self):
+        mappings = {"properties": {"extras": {"type": "object"}}}
+        self.store.server.call("PUT", "/shop_orders", {"settings": {FIELD_LIMIT: 6}, "mappings": mappings})
+        self.sql("ALTER TABLE orders ADD extras jsonb")
+        self.deliver()
+        self.mirrors("orders")
+        self.sql("""UPDATE orders SET extras = '{"a": 1, "b": 2, "c": 3, "d": 4}'""")
+        self.reports("the write is retried")
+        self.assertEqual(self.notes(), {1: "old order"})
+        self.store.server.call("PUT", "/shop_orders/_settings", {FIELD_LIMIT: 60})
+        self.mirrors("orders")
+
+    def test_a_pipeline_never_gets_its_own_output(self):
+        self.sql(scenarios.LONG_VALUES + "; DELETE FROM orders WHERE id <> 2")
+        body = self.sql("SELECT body FROM orders")
+        self.start({"rename": {"field": "body", "target_field": "text"}}, {"script": {"source": "ctx.note += '!'"}})
+        self.sql("ALTER TABLE orders ADD level int; UPDATE orders SET note = 'changed'")
+        self.has("orders", [{"id": 2, "note": "changed!", "text": body, "level": None}])
+        self.sql("ALTER TABLE orders RENAME level TO rank")
+        self.has("orders", [{"id": 2, "note": "changed!", "text": body, "rank": None}])
 
 
 class DenyingGateway(http.server.BaseHTTPRequestHandler):

@@ -37,6 +37,13 @@ class Ownership(KeyedTest):
         self.store.redis.call("DEL", "order:7")
         self.has("order", [{"id": 7}])
 
+    def test_a_rename_onto_the_application_s_keys_spares_them(self):
+        self.deliver(overwrite=True)
+        self.mirrors("orders")
+        self.plant("sales:1")
+        self.sql("ALTER TABLE orders RENAME TO sales")
+        self.assert_spared("sales:1")
+
     def test_a_wider_key_does_not_take_the_application_s_keys(self):
         self.plant("order:count")
         self.deliver(keys=KEYS)
