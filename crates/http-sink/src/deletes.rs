@@ -17,6 +17,8 @@ pub const COLLECTION_REMEDY: &str = "put the key into the path, as in http.delet
 pub(crate) struct DeleteTarget {
     pub(crate) url: Option<Url>,
     pub(crate) path: Option<PathTemplate>,
+    /// The path for deletes with `{key}` appended, which a remedy proposes.
+    pub(crate) path_with_key: String,
 }
 
 impl DeleteTarget {
@@ -28,7 +30,9 @@ impl DeleteTarget {
     ) -> Result<Self, Problem> {
         let url = config.given(DELETE_URL).map(|text| delete_url(text, base, allowed)).transpose();
         let path = config.given(DELETE_PATH).map(PathTemplate::parse).transpose();
+        let used_path = config.given(DELETE_PATH).or(config.given(PATH)).unwrap_or_default();
         Ok(Self {
+            path_with_key: format!("{}/{{key}}", used_path.trim_end_matches('/')),
             url: url.map_err(|why| Problem::new(DELETE_URL, why))?,
             path: path.map_err(|why| Problem::new(DELETE_PATH, why))?,
         })
@@ -70,6 +74,8 @@ fn delete_url(text: &str, base: &Url, allowed: &AllowedUrls) -> Result<Url, Stri
 /// Returns true if a deleted row becomes a DELETE of a URL without its key, although no setting
 /// names that method. Many services then delete every row. `setting` returns an empty text for a
 /// missing key.
+///
+/// Plans use this to ask in advance. The task tests each request, because it knows the row's key.
 pub fn deletes_collection<'a>(setting: impl Fn(&str) -> &'a str) -> bool {
     let method = setting(DELETE_METHOD).trim();
     let is_automatic = method.is_empty() || method.eq_ignore_ascii_case("auto");
@@ -89,7 +95,56 @@ fn has_key(template: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use highwater_connector::{SinkConnector as _, SinkRecord};
+    use serde_json::json;
+
     use super::*;
+    use crate::HttpSink;
+    use crate::encode::tests::change_record;
+    use crate::encode::{EncodeError, Encoder};
+
+    /// Returns true if a webhook with these further settings stops at a change of the key `(a, b)`.
+    async fn stops(settings: &[(&str, &str)], mut envelope: serde_json::Value) -> bool {
+        let base = [(URL, "https://a.example/rows"), (BODY, "row")];
+        let values =
+            base.iter().chain(settings).map(|(key, it)| ((*key).to_owned(), (*it).to_owned()));
+        let sink = HttpSink::new(AllowedUrls::parse(["https://a.example"]).unwrap());
+        let config = sink.config().parse(&values.collect(), &[]).unwrap();
+        let mut encoder = Encoder::new(sink.settings(&config).unwrap().into()).unwrap();
+
+        envelope["before"] = json!({"a": 1, "b": 2});
+        let mut record = change_record(envelope);
+        record.key = Some(r#"{"a":1,"b":3}"#.into());
+        let record = SinkRecord::raw(record);
+        assert!(encoder.reads_raw(&record.original));
+        match encoder.encode(&record, "", None).await {
+            Ok(_) => false,
+            Err(EncodeError::Stop(_)) => true,
+            Err(_) => panic!("the record is bad"),
+        }
+    }
+
+    #[tokio::test]
+    async fn a_delete_without_its_whole_key_in_the_url_needs_its_method_set() {
+        for (settings, expected) in [
+            (&[][..], true),
+            (&[(PATH, "/{table}")], true),
+            (&[(PATH, "/{key.a}")], true),
+            (&[(BODY, "record"), (PATH, "/{key.b}")], true),
+            (&[(PATH, "/{key}"), (DELETE_PATH, "/{key.a}")], true),
+            (&[(DELETE_URL, "https://a.example/gone")], true),
+            (&[(PATH, "/{key}")], false),
+            (&[(DELETE_PATH, "/{key.b}/{key.a}")], false),
+            (&[(DELETE_METHOD, "DELETE")], false),
+            (&[(DELETE_METHOD, "POST")], false),
+            (&[(BODY, "record"), (PATH, "/{table}")], false),
+        ] {
+            let key_change = json!({"op": "u", "after": {"a": 1, "b": 3}});
+            assert_eq!(stops(settings, json!({"op": "d"})).await, expected, "{settings:?}");
+            assert_eq!(stops(settings, key_change).await, expected, "{settings:?}");
+            assert!(!stops(settings, json!({"op": "c", "after": {"a": 1, "b": 3}})).await);
+        }
+    }
 
     #[test]
     fn only_an_automatic_delete_without_a_key_addresses_a_collection() {

@@ -8,9 +8,10 @@ use highwater_connector::text::row_data;
 use highwater_connector::{ConnectorError, ErrorKind, LogRecord, Problem};
 use highwater_net::http::StatusCode;
 
-use crate::deletes::COLLECTION_REMEDY;
 use crate::encode::decode;
-use crate::settings::{EVENTS_VERSION, MAX_REJECTIONS, RETRIED, SECRETS, URL};
+use crate::settings::{
+    DELETE_METHOD, DELETE_PATH, EVENTS_VERSION, MAX_REJECTIONS, RETRIED, SECRETS, Settings, URL,
+};
 
 const KEPT: &str = "all records; the position does not advance past one that was not delivered";
 
@@ -22,9 +23,6 @@ pub(crate) const MISSED_CHANGES: &str = "EVENTS_MISSED";
 
 /// The code of the warning that a foreign key action has changed rows without a record.
 pub(crate) const UNLOGGED_CASCADE: &str = "MYSQL_CASCADE_NOT_LOGGED";
-
-/// The code of the warning that a delete's URL does not name its row.
-const DELETES_COLLECTION: &str = "WEBHOOK_DELETES_COLLECTION";
 
 /// The code of the warning that a webhook of events reports some updates as inserts and deletes.
 const UPDATES_REWRITTEN: &str = "WEBHOOK_UPDATES_REWRITTEN";
@@ -86,7 +84,7 @@ fn stopped(what: String, remedy: String) -> ConnectorError {
 }
 
 /// Names a change by its table and key, and any other record by its partition and offset.
-fn describe(record: &LogRecord) -> String {
+pub(crate) fn describe(record: &LogRecord) -> String {
     let LogRecord { from, offset, key, .. } = record;
     let Some(table) = decode(record).and_then(|change| change.table) else {
         return format!("record {from}@{offset}");
@@ -120,12 +118,22 @@ pub(crate) fn updates_rewritten() -> CodedWarning {
     CodedWarning::general(UPDATES_REWRITTEN, text)
 }
 
-pub(crate) fn deletes_collection(origin: &str) -> CodedWarning {
-    let text = format!(
-        "each deleted row sends DELETE to a URL at {origin} that has no key, which can delete a whole \
-         collection; {COLLECTION_REMEDY}"
+/// Returns the error that stops a task before a DELETE whose URL lacks a part of the row's key.
+/// `subject` names the record or the document.
+pub(crate) fn deletes_collection(settings: &Settings, subject: &str) -> ConnectorError {
+    let what = format!(
+        "{subject} needs a DELETE of a URL at {} that lacks the row's whole key, which can delete a whole \
+         collection",
+        settings.origin
     );
-    CodedWarning::general(DELETES_COLLECTION, text)
+    let remedy = format!(
+        "put the key into the path: {with_key}; or, if the receiver finds the row in the body, allow \
+         the request: {allow}",
+        with_key = Action::set(DELETE_PATH, &settings.deletes.path_with_key),
+        allow = Action::set(DELETE_METHOD, "DELETE")
+    );
+    ConnectorError::stop("WEBHOOK_DELETES_COLLECTION", ErrorKind::Configuration, what, remedy)
+        .keeping(KEPT)
 }
 
 pub(crate) fn panicked() -> ConnectorError {

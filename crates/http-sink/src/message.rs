@@ -50,6 +50,8 @@ pub(crate) struct Message {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Route {
     pub(crate) is_delete: bool,
+    /// Whether the request must not be sent, because it could delete other rows too.
+    pub(crate) deletes_collection: bool,
     /// Whether the request reports a gap to a path that the receiver need not have.
     pub(crate) is_notice: bool,
     /// The URL, if it is not the configured one.
@@ -131,7 +133,7 @@ impl Message {
         let mut url = base.clone();
         url.set_path(&format!("{}{NOTICE_PATH}", base.path().trim_end_matches('/')));
         let headers = vec![("highwater-operation", "gap".to_owned())];
-        let route = Route { is_delete: false, is_notice: true, url: Some(url), headers };
+        let route = Route { is_notice: true, url: Some(url), headers, ..Route::default() };
         Self { route, order_key: Some(0), ..self }
     }
 

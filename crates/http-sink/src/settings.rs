@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use highwater_cdc::decode::Image;
 use highwater_cdc::rules::events::outbox::Outbox;
 use highwater_cdc::rules::events::{MESSAGE_KEY, MessageKeys, SIMPLE, WHEN, When};
 use highwater_cdc::rules::shape::{self, DestinationShape};
@@ -17,7 +18,7 @@ use reqwest::{Method, Url};
 use serde_json::Value;
 
 use crate::allowed_urls::{AllowedUrls, has_login, http_url};
-use crate::deletes::{DeleteTarget, deletes_collection};
+use crate::deletes::DeleteTarget;
 use crate::path::PathTemplate;
 use crate::queue::Limits;
 use crate::response::{StatusRules, Statuses};
@@ -190,8 +191,6 @@ pub(crate) struct Settings {
     pub(crate) allowed: AllowedUrls,
     pub(crate) path: Option<PathTemplate>,
     pub(crate) deletes: DeleteTarget,
-    /// Whether a deleted row becomes a DELETE without its key in the URL, by default.
-    pub(crate) deletes_collection: bool,
     pub(crate) mode: Option<Mode>,
     method: Method,
     delete_method: Option<Method>,
@@ -276,7 +275,6 @@ impl Settings {
             mode,
             allowed: allowed.clone(),
             path,
-            deletes_collection: deletes_collection(|key| config.text(key)),
             method: method(METHOD).unwrap_or(Method::POST),
             delete_method: method(DELETE_METHOD),
             rules,
@@ -373,6 +371,15 @@ impl Settings {
         }
     }
 
+    /// Returns true if the delete of the row with this key would be a DELETE of a URL that can address other
+    /// rows too, although no setting names that method.
+    pub(crate) fn deletes_collection(&self, key: Option<&Image<'_>>) -> bool {
+        let (_, path) = self.target(true);
+        self.delete_method.is_none()
+            && self.is_per_row()
+            && !path.is_some_and(|path| path.has_whole_key(key))
+    }
+
     /// Returns true if each request's body is a JSON array.
     pub(crate) const fn is_batched(&self) -> bool {
         self.limits.batch_records > 1
@@ -383,7 +390,7 @@ impl Settings {
         if !is_delete {
             return (&self.url, self.path.as_ref());
         }
-        let DeleteTarget { url, path } = &self.deletes;
+        let DeleteTarget { url, path, .. } = &self.deletes;
         (url.as_ref().unwrap_or(&self.url), path.as_ref().or(self.path.as_ref()))
     }
 

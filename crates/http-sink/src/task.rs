@@ -290,10 +290,6 @@ impl SinkTask for HttpTask {
             facts.push(("tables_stopped", stopped.join(", ")));
         }
 
-        let settings = &self.client.settings;
-        if settings.deletes_collection {
-            error::deletes_collection(&settings.origin).report(&mut facts);
-        }
         for warning in self.encoder.warnings().into_iter().chain(self.encoder.unreviewed_columns())
         {
             warning.report(&mut facts);

@@ -3,6 +3,7 @@
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use highwater_control::error::CommandError;
+use highwater_control::kind::{Settings, setting};
 use highwater_http_sink::internal::deletes_collection;
 use http::Uri;
 use ring::rand::{SecureRandom as _, SystemRandom};
@@ -12,6 +13,7 @@ pub(crate) const WEBHOOK_URL: &str = "http.url";
 pub(crate) const WEBHOOK_PATH: &str = "http.url.path";
 pub(crate) const WEBHOOK_DELETE_URL: &str = "http.delete.url";
 pub(crate) const WEBHOOK_DELETE_PATH: &str = "http.delete.url.path";
+const WEBHOOK_DELETE_METHOD: &str = "http.delete.method";
 pub(crate) const WEBHOOK_BODY: &str = "http.body";
 pub(crate) const WEBHOOK_MODE: &str = "http.mode";
 pub(crate) const WEBHOOK_SECRET: &str = "http.signing.secrets";
@@ -20,6 +22,10 @@ pub(crate) const WEBHOOK_RULES: &str = "http.rules";
 /// A new webhook retries a 404 for ten minutes, because proxies answer so during a deployment.
 pub(crate) const NOT_FOUND_KEY: &str = "http.retry.not.found.ms";
 pub(crate) const NOT_FOUND_MS: &str = "600000";
+
+/// The setting that records an operator's consent to DELETE requests without a key. Without it, the
+/// webhook stops before the first one.
+pub(crate) const DELETE_CONSENT: (&str, &str) = (WEBHOOK_DELETE_METHOD, "DELETE");
 
 /// The parts of a webhook's URL that an allow-list compares.
 pub(crate) struct Address {
@@ -55,15 +61,27 @@ pub(crate) fn generate_secret() -> Result<String, CommandError> {
     Ok(format!("whsec_{}", BASE64_STANDARD.encode(bytes)))
 }
 
-/// Returns true if a change makes a webhook send DELETE to a collection to which it has not sent any.
-/// `before` returns empty settings for a new webhook.
-pub(crate) fn starts_deleting_collection<'a>(
-    before: impl Fn(&str) -> &'a str,
-    after: impl Fn(&str) -> &'a str,
-) -> bool {
+/// Returns true if a change makes a webhook need a DELETE of a collection that it has not needed before.
+/// `before` is empty for a new webhook.
+pub(crate) fn starts_deleting_collection(before: &Settings, after: &Settings) -> bool {
+    let [did, does] = [before, after].map(|config| deletes_collection(|key| setting(config, key)));
+    does && (!did || has_moved(before, after))
+}
+
+/// Returns true if `before` has a [`DELETE_CONSENT`] for other requests than `after` sends.
+pub(crate) fn outlives_delete_consent(before: &Settings, after: &Settings) -> bool {
+    let (method, delete) = DELETE_CONSENT;
+    let needs_consent = |config: &Settings| {
+        deletes_collection(|key| if key == method { "" } else { setting(config, key) })
+    };
+    setting(before, method) == delete
+        && needs_consent(before)
+        && (has_moved(before, after) || !needs_consent(after))
+}
+
+fn has_moved(before: &Settings, after: &Settings) -> bool {
     let keys = [WEBHOOK_URL, WEBHOOK_PATH, WEBHOOK_DELETE_URL, WEBHOOK_DELETE_PATH];
-    let has_moved = keys.into_iter().any(|key| before(key) != after(key));
-    deletes_collection(after) && (has_moved || !deletes_collection(before))
+    keys.into_iter().any(|key| setting(before, key) != setting(after, key))
 }
 
 pub(crate) fn has_mode(config: &Value, mode: &str) -> bool {

@@ -67,6 +67,20 @@ class Sink(HttpSinkTest):
         self.recover("HTTP_SINK_RECORD_REJECTED", "make the receiver accept", self.receiver.reset)
         self.expect("first")
 
+    def hold_a_delete(self, alternative: str) -> None:
+        """Follows a remedy for a tombstone whose URL has only a part of its key."""
+        self.shell(f"kcat -P -Z -b {self.server.kafka} -t {self.topic} -K '|'", text='{"shop": 1, "id": 2}|\n')
+        self.create(TOLERANT | {"http.url.path": "/{key.shop}"})
+        self.recover("WEBHOOK_DELETES_COLLECTION", alternative, lambda: self.assertEqual(self.receiver.requests, []))
+
+    def test_delete_gets_its_key(self) -> None:
+        self.hold_a_delete("put the key into the path")
+        self.assertEqual([(it.method, it.path) for it in self.arrived(1)], [("DELETE", "/hooks/1/1,2")])
+
+    def test_delete_allowed(self) -> None:
+        self.hold_a_delete("allow the request")
+        self.assertEqual([(it.method, it.path) for it in self.arrived(1)], [("DELETE", "/hooks/1")])
+
     def test_retries_expire(self) -> None:
         self.respond(lambda _: 503)
         self.insert("first")

@@ -27,9 +27,6 @@ class Requests(ShopTest):
     def attempts(self):
         return json.loads(self.highwater("webhook", "attempts", "shop-hook", "--output", "json"))["attempts"]
 
-    def warnings(self):
-        return json.dumps(self.server.rest("GET", "/connectors/shop-hook/status")) + self.server.run(["status"]).stdout
-
     def test_a_batch_waits_to_fill_and_has_one_table_of_a_path(self):
         self.describe(format="simple", batch={"size": 3, "wait": "60s"}, settings={"http.url.path": "/{table}"})
         self.apply()
@@ -53,15 +50,20 @@ class Requests(ShopTest):
             refused = self.server.run(["pipeline", "plan", self.file])
             self.assertRegex(refused.stdout + refused.stderr, rf"(?s)line \d+.*{cause}")
 
-    def test_a_delete_of_a_collection_needs_consent_and_warns_until_it_has_a_key(self):
+    def test_a_delete_of_a_collection_needs_consent_for_each_url(self):
         settings = {"http.body": "row", "http.method": "PATCH"}
         self.describe(mode="copy", settings=settings)
         self.assertIn("whole collection", self.apply(code=3))
         self.assertEqual(self.server.rest("GET", "/connectors"), [])
 
         self.apply("--yes")
-        wait_until("the status warns", lambda: "whole collection" in self.warnings())
+        self.sql("INSERT INTO orders VALUES (2, 'brief'); DELETE FROM orders WHERE id = 2")
+        wait_until("the delete arrives", lambda: ("DELETE", "/hooks") in [(it.method, it.path) for it in self.requests()])
+        self.assertIn("No changes", self.highwater("pipeline", "plan", self.file))
         self.export_has_empty_plan()
+
+        self.describe(mode="copy", settings=settings | {"http.delete.url.path": "/{table}"})
+        self.assertIn("whole collection", self.apply(code=3))
 
         with Receiver() as other:
             self.describe(mode="copy", settings=settings | {"http.delete.url": other.origin})
@@ -71,7 +73,7 @@ class Requests(ShopTest):
         settings |= {"http.delete.url": f"{self.receiver.origin}/gone", "http.delete.url.path": "/{key}"}
         self.describe(mode="copy", settings=settings)
         self.apply()
-        wait_until("the warning ends", lambda: "whole collection" not in self.warnings())
+        self.assertNotIn("http.delete.method", self.server.rest("GET", "/connectors/shop-hook/config"))
         self.sql("UPDATE orders SET id = 7, note = 'moved'")
         self.arrived("moved")
         latest = [(it.method, it.path) for it in self.requests()[-2:]]

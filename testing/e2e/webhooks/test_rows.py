@@ -73,6 +73,19 @@ class Rows(HttpSinkTest):
         self.expect("last")
         self.assertRegex(str(self.letters(3)), r"the segment.*worker\.allowed_urls.*TRUNCATE")
 
+    def test_a_delete_of_the_collection_waits_for_a_key(self):
+        self.capture()
+        self.create(TOLERANT | {"http.body": "row"})
+        self.arrived(1)
+        self.sql("DELETE FROM t")
+        self.fails("WEBHOOK_DELETES_COLLECTION")
+        self.highwater("connector", "patch", self.name, "http.delete.url.path=/{key}")
+
+        def deleted():
+            return [request.path for request in self.receiver.requests if request.method == "DELETE"]
+
+        self.assertEqual(self.wait("the delete arrives", deleted), ["/hooks/1"])
+
     def test_a_copy_that_may_differ_warns(self):
         def warns(text):
             self.wait(f"the status has {text}", lambda: text in str(self.task()))

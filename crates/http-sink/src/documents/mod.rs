@@ -119,6 +119,10 @@ impl DocumentSender {
         let mut messages = Vec::new();
         for (index, write) in writes.iter().enumerate() {
             match self.message(table, index, write) {
+                Ok(message) if message.route.deletes_collection => {
+                    let subject = format!("a document of {table}");
+                    return Err(error::deletes_collection(&self.engine.client.settings, &subject));
+                }
                 Ok(message) => messages.push(message),
                 Err(why) if write.document.is_some() => {
                     rejected.insert(index, format!("it {why}"));
@@ -217,6 +221,8 @@ impl DocumentSender {
         };
         let url = path.ok_or("has no path")?.url(base, &values)?;
         (self.check_url)(url.as_str()).map_err(|why| format!("has a URL that {why}"))?;
+        let deletes_collection =
+            is_delete && self.engine.client.settings.deletes_collection(values.key.as_ref());
 
         let operation = if is_delete { "delete" } else { "upsert" };
         let headers = vec![
@@ -229,7 +235,13 @@ impl DocumentSender {
             // The writes have distinct keys, so none waits for another.
             order_key: Some(self.serial),
             json: Bytes::copy_from_slice(write.document.unwrap_or("{}").as_bytes()),
-            route: Route { is_delete, is_notice: false, url: Some(url), headers },
+            route: Route {
+                is_delete,
+                deletes_collection,
+                is_notice: false,
+                url: Some(url),
+                headers,
+            },
             masked_key: None,
             // The engine reports a rejection with this record, whose offset identifies the write.
             record: LogRecord {

@@ -65,7 +65,7 @@ pub(crate) enum EncodeError {
     BadShaped(Box<LogRecord>, String),
     /// The shape cannot be applied, so the record's table must stop.
     Unshaped(ShapeError),
-    /// The schema topic cannot be read, or the topic is not a trail.
+    /// The task must stop, whatever `errors.tolerance` says.
     Stop(ConnectorError),
 }
 
@@ -171,6 +171,21 @@ impl Encoder {
 
     /// Returns a record's messages: none if it is excluded, and two if a row moves to another key.
     pub(crate) async fn encode(
+        &mut self,
+        record: &SinkRecord,
+        topic_id: &str,
+        topics: Option<&dyn SideTopics>,
+    ) -> Result<Vec<Message>, EncodeError> {
+        let messages = self.messages(record, topic_id, topics).await?;
+        // Only the final messages count, because an outbox drops the deletes of its table.
+        if let Some(message) = messages.iter().find(|message| message.route.deletes_collection) {
+            let subject = error::describe(&message.record);
+            return Err(EncodeError::Stop(error::deletes_collection(&self.settings, &subject)));
+        }
+        Ok(messages)
+    }
+
+    async fn messages(
         &mut self,
         record: &SinkRecord,
         topic_id: &str,
@@ -438,7 +453,9 @@ impl Encoder {
         if let Some(setting) = self.settings.setting_that_needs_changes().or(rules) {
             return Err(format!("is not a database change in JSON, which {setting} requires"));
         }
-        let route = self.route(&record.original, None, record.original.value.is_none())?;
+        let original = &record.original;
+        let route =
+            self.route(original, original.key.as_deref(), None, original.value.is_none())?;
         Ok(Message { route, ..self.message(record, topic_id)? })
     }
 
@@ -484,7 +501,7 @@ impl Encoder {
                 return Ok(message.into_notice(&settings.url));
             }
 
-            message.route = self.route(&shown.original, table, part.is_delete())?;
+            message.route = self.route(&shown.original, change.key, table, part.is_delete())?;
             if rewritten.is_some() {
                 message.adopt_original(original);
             }
@@ -503,17 +520,22 @@ impl Encoder {
         messages.collect()
     }
 
-    /// Builds a request's route, with the URL from the path template if there is one.
+    /// Builds a request's route, with the URL from the path template if there is one. `unmasked_key` has
+    /// the columns that a mask may have removed from the key of `record`.
     fn route(
         &self,
         record: &LogRecord,
+        unmasked_key: Option<&[u8]>,
         table: Option<&str>,
         is_delete: bool,
     ) -> Result<Route, String> {
+        let deletes_collection =
+            is_delete && self.settings.deletes_collection(key_image(unmasked_key).as_ref());
+        let route = Route { is_delete, deletes_collection, ..Route::default() };
         let (base, path) = self.settings.target(is_delete);
         let Some(path) = path else {
             let url = (*base != self.settings.url).then(|| base.clone());
-            return Ok(Route { is_delete, url, ..Route::default() });
+            return Ok(Route { url, ..route });
         };
 
         let table = table.map(name_parts).unwrap_or_default();
@@ -522,7 +544,7 @@ impl Encoder {
         if self.settings.allowed.check(&url).is_err() {
             return Err("has a path that could lead outside worker.allowed_urls".to_owned());
         }
-        Ok(Route { is_delete, url: Some(url), ..Route::default() })
+        Ok(Route { url: Some(url), ..route })
     }
 }
 

@@ -20,9 +20,9 @@ use crate::model::settings_of;
 use crate::plan::defaults::webhook_begin;
 use crate::plan::events::of_new_webhook;
 use crate::webhook::{
-    Address, NOT_FOUND_KEY, NOT_FOUND_MS, WEBHOOK_MODE as MODE, WEBHOOK_RULES as RULES,
-    WEBHOOK_SECRET as SECRETS, WEBHOOK_URL as URL, generate_secret, has_mode,
-    starts_deleting_collection,
+    Address, DELETE_CONSENT, NOT_FOUND_KEY, NOT_FOUND_MS, WEBHOOK_MODE as MODE,
+    WEBHOOK_RULES as RULES, WEBHOOK_SECRET as SECRETS, WEBHOOK_URL as URL, generate_secret,
+    has_mode, outlives_delete_consent, starts_deleting_collection,
 };
 
 /// The variable with a webhook's signing secret.
@@ -137,27 +137,29 @@ fn announce_changes(
     Ok(())
 }
 
-/// Warns before a webhook sends DELETE to a URL without a key, and asks on a terminal.
-fn announce_deletes(
+/// Asks on a terminal whether a webhook may send DELETE to a URL without a key, and stores the consent.
+fn settle_deletes(
     operator: &dyn Operator,
     name: &str,
     stored: Option<&Value>,
-    config: &Value,
+    config: &mut Value,
 ) -> Result<(), CommandError> {
-    let is_new_risk = starts_deleting_collection(
-        |key| stored.and_then(|stored| stored[key].as_str()).unwrap_or_default(),
-        |key| config[key].as_str().unwrap_or_default(),
-    );
-    if !is_new_risk {
+    let before = stored.map(settings_of).unwrap_or_default();
+    if !starts_deleting_collection(&before, &settings_of(config)) {
         return Ok(());
     }
 
-    let what =
-        format!("webhook {name} would send DELETE to a URL without a key for each deleted row");
+    let what = format!("webhook {name} needs a DELETE of a URL without a key for each deleted row");
     let fix = format!("with --webhook-set, {COLLECTION_REMEDY}");
-    operator.warn(&format!("{what}, which can delete a whole collection; {fix}"));
-    if operator.confirm("Send these requests?")? == Some(false) {
-        return Err(CommandError::unchanged(Exit::Refused, "CONFIG_INVALID", what).remedy(fix));
+    operator.warn(&format!(
+        "{what}, which can delete a whole collection. Without consent, it stops at the first one; {fix}"
+    ));
+    match operator.confirm("Send these requests?")? {
+        Some(true) => config[DELETE_CONSENT.0] = DELETE_CONSENT.1.into(),
+        Some(false) => {
+            return Err(CommandError::unchanged(Exit::Refused, "CONFIG_INVALID", what).remedy(fix));
+        }
+        None => {}
     }
     Ok(())
 }
@@ -197,8 +199,17 @@ impl Webhook {
             config[NOT_FOUND_KEY] = NOT_FOUND_MS.into();
         }
 
-        for (key, value) in request.parsed_settings()? {
-            config[key] = value.into();
+        let given = request.parsed_settings()?;
+        for (key, value) in &given {
+            config[key] = value.as_str().into();
+        }
+        let (method, _) = DELETE_CONSENT;
+        if let Some(stored) = &stored
+            && !given.contains_key(method)
+            && outlives_delete_consent(&settings_of(stored), &settings_of(&config))
+            && let Some(settings) = config.as_object_mut()
+        {
+            settings.remove(method);
         }
 
         if stored.is_none() && config["begin"].is_null() {
@@ -236,7 +247,7 @@ impl Webhook {
         if let Some(stored) = &stored {
             announce_changes(api.operator(), request, &name, (stored, &config))?;
         }
-        announce_deletes(api.operator(), &name, stored.as_ref(), &config)?;
+        settle_deletes(api.operator(), &name, stored.as_ref(), &mut config)?;
         Ok(Self { name, origin, config, stored, generated_secret })
     }
 

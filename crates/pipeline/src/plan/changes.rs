@@ -33,6 +33,7 @@ use crate::model::record::SCHEMA_MEMBER;
 use crate::model::selection::{Lists, WEBHOOK_KEYS, list_keys, unconfirmed};
 use crate::model::{Context, StoredConnector, refused};
 use crate::source::plan::{TABLES, TRAIL, writes_trail};
+use crate::webhook::{DELETE_CONSENT, outlives_delete_consent, starts_deleting_collection};
 
 type Result<T> = std::result::Result<T, CommandError>;
 
@@ -66,6 +67,8 @@ pub(crate) struct DestinationChange<'a> {
     pub(crate) outdated: Vec<&'static str>,
     /// The tables and columns that no longer wait for a review. The checks fill them in.
     pub(crate) released: Vec<String>,
+    /// Whether a webhook starts to need DELETE requests without a key, and so a consent.
+    pub(crate) deletes_collection: bool,
 }
 
 impl DestinationChange<'_> {
@@ -348,6 +351,7 @@ impl<'a> StoredComparison<'a, '_> {
             members: Vec::new(),
             outdated: Vec::new(),
             released: Vec::new(),
+            deletes_collection: false,
         };
         if let Some(trail) = trail.filter(|_| !is_stream && !names_topics) {
             result.change.after.entry("topics".to_owned()).or_insert_with(|| trail.clone());
@@ -361,7 +365,25 @@ impl<'a> StoredComparison<'a, '_> {
         if *kind == Kind::Webhook {
             events::complete(self.wanted.spec, &mut result.change);
         }
+        result.deletes_collection = self.complete_deletes(part, &mut result.change);
         Ok(result)
+    }
+
+    /// Gives a webhook the consent that applying the plan implies. Returns true if the plan must ask for it.
+    fn complete_deletes(&self, part: &WantedPart, Change { before, after }: &mut Change) -> bool {
+        let (method, delete) = DELETE_CONSENT;
+        let before = before.clone().unwrap_or_default();
+        let is_written = part.keys.contains_key(method);
+        if !is_written && outlives_delete_consent(&before, after) {
+            after.remove(method);
+        }
+
+        let must_ask = starts_deleting_collection(&before, after);
+        // Nobody sees the plan of a file that a server applies by itself.
+        if must_ask && !is_written && !self.wanted.spec.is_unattended {
+            after.insert(method.to_owned(), delete.to_owned());
+        }
+        must_ask
     }
 
     fn stream(

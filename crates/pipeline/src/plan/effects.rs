@@ -31,7 +31,6 @@ use crate::model::selection::{
     Lists, STREAM_KEYS, WEBHOOK_KEYS, is_opaque, missing_from, names_of,
 };
 use crate::model::{listed, refused};
-use crate::webhook::starts_deleting_collection;
 
 /// The name in the step with which a webhook starts to send DELETE without a key.
 pub(crate) const COLLECTION: &str = "the collection";
@@ -166,12 +165,8 @@ pub(crate) fn keeps_rows(destination: &DestinationChange<'_>) -> bool {
 
 /// Returns the step that asks for consent before a webhook sends DELETE to a URL without a key.
 fn collection_deletes(destination: &DestinationChange<'_>) -> Option<PlanStep> {
-    let DestinationChange { wanted, change, .. } = destination;
-    let is_new_risk = starts_deleting_collection(
-        |key| change.before.as_ref().map_or("", |before| setting(before, key)),
-        |key| setting(&change.after, key),
-    );
-    if !is_new_risk {
+    let DestinationChange { wanted, deletes_collection, .. } = destination;
+    if !deletes_collection {
         return None;
     }
 
