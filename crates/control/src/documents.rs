@@ -33,6 +33,9 @@ pub struct OutlineMember {
     pub table: String,
     /// The referring columns, after the destination's renames. Empty if a foreign key is to decide.
     pub by: Vec<String>,
+    /// The column to which each of `by` refers. Empty for the other table's key. The sink derives these from
+    /// the source's foreign keys, so only its state has them.
+    pub to: Vec<String>,
     /// The members of each of its rows.
     pub members: Vec<Self>,
 }
@@ -44,6 +47,8 @@ struct WrittenMember {
     many: Option<String>,
     #[serde(default)]
     by: Vec<String>,
+    #[serde(default)]
+    to: Vec<String>,
     #[serde(default)]
     with: Map<String, Value>,
 }
@@ -120,12 +125,64 @@ impl DocumentOutline {
 }
 
 impl OutlineMember {
+    /// Returns the table that has the columns `by`, and the one to which they refer. `outer` has the member.
+    pub fn sides<'a>(&'a self, outer: &'a str) -> (&'a str, &'a str) {
+        if self.is_many { (&self.table, outer) } else { (outer, &self.table) }
+    }
+
     /// Returns its table, and those of its members on all levels.
     pub fn tables(&self) -> Vec<&str> {
         let mut tables = vec![self.table.as_str()];
         tables.extend(self.members.iter().flat_map(Self::tables));
         tables
     }
+}
+
+/// Returns the column to which each of `by` refers, or `None` if no foreign key has just those columns. They
+/// then refer to `key`, the key of the other table. Each of `foreign_keys` leads to that table, and has the
+/// referring column for each referenced one. All names are the source's.
+///
+/// # Errors
+/// The cause and its remedy, if the foreign keys contradict each other or a join to `key`.
+pub fn referenced_columns<'a>(
+    by: &[&str],
+    key: &[&str],
+    foreign_keys: &[&'a BTreeMap<String, String>],
+) -> Result<Option<Vec<&'a str>>, (String, String)> {
+    let referenced = |pairs: &'a BTreeMap<String, String>, column: &str| {
+        pairs.iter().find(|(_, referring)| *referring == column).map(|(it, _)| it.as_str())
+    };
+
+    let is_whole = |pairs: &BTreeMap<String, String>| {
+        pairs.len() == by.len() && pairs.values().all(|it| by.contains(&it.as_str()))
+    };
+    let whole = foreign_keys.iter().copied().filter(|pairs| is_whole(pairs));
+    let mut choices: BTreeSet<Vec<_>> =
+        whole.filter_map(|pairs| by.iter().map(|it| referenced(pairs, it)).collect()).collect();
+    if choices.iter().any(|columns| columns == key) {
+        choices.retain(|columns| columns == key);
+    }
+    if choices.len() > 1 {
+        let what = format!("several foreign keys give {} different meanings", by.join(", "));
+        return Err((what, "join by other columns".to_owned()));
+    }
+    if let Some(columns) = choices.pop_first() {
+        return Ok(Some(columns));
+    }
+
+    // A foreign key with more or fewer columns still shows what a column's values mean.
+    for (column, key_column) in by.iter().zip(key) {
+        let meanings = foreign_keys.iter().filter_map(|it| Some((*it, referenced(it, column)?)));
+        let meanings: Vec<_> = meanings.collect();
+        if let Some((pairs, other)) = meanings.first()
+            && meanings.iter().all(|(_, it)| it != key_column)
+        {
+            let whole_key: Vec<_> = pairs.values().map(String::as_str).collect();
+            let what = format!("{column} refers to {other}, and not to {key_column}");
+            return Err((what, format!("write by: [{}]", whole_key.join(", "))));
+        }
+    }
+    Ok(None)
 }
 
 /// Returns true if `written` has the last parts of a table's qualified name, in any case.
@@ -150,24 +207,27 @@ fn parse_members(
     let mut members = Vec::new();
     for (name, value) in written {
         let path = member_key(outer_path, &name);
-        let WrittenMember { one, many, by, with } =
+        let WrittenMember { one, many, by, to, with } =
             serde_json::from_value(value).map_err(|error| format!("{path}: {error}"))?;
 
         let is_many = many.is_some();
         let table = one.xor(many).ok_or_else(|| format!("{path} needs either `one` or `many`"))?;
         let nested = parse_members(with, &path)?;
-        members.push(OutlineMember { name, is_many, table, by, members: nested });
+        members.push(OutlineMember { name, is_many, table, by, to, members: nested });
     }
     Ok(members)
 }
 
 fn to_value(members: &[OutlineMember]) -> Value {
     let mut all = Map::new();
-    for OutlineMember { name, is_many, table, by, members } in members {
+    for OutlineMember { name, is_many, table, by, to, members } in members {
         let mut value = match *is_many {
             true => json!({ "many": table, "by": by }),
             false => json!({ "one": table, "by": by }),
         };
+        if !to.is_empty() {
+            value["to"] = json!(to);
+        }
         if !members.is_empty() {
             value["with"] = to_value(members);
         }
@@ -209,6 +269,33 @@ mod tests {
         assert_eq!(outline.to_json(), json);
         assert!(outline.is_only_nested("s.p"));
         assert!(!outline.is_only_nested("s.o"));
+    }
+
+    #[test]
+    fn a_foreign_key_decides_what_columns_refer_to() {
+        // A foreign key is written as pairs of a referring and a referenced column.
+        for (by, key, written, expected) in [
+            ("a", "id", &["a>no"][..], Ok(Some("no"))),
+            ("a b", "x y", &["a>y b>x"], Ok(Some("y x"))),
+            ("a", "id", &["a>no", "a>id"], Ok(Some("id"))),
+            ("a", "id", &["b>no"], Ok(None)),
+            ("a", "id", &["t>t a>id"], Ok(None)),
+            ("a", "id", &["t>t a>no"], Err("write by: [a, t]")),
+            ("t a", "t id", &["a>no"], Err("write by: [a]")),
+            ("a", "id", &["a>no", "a>code"], Err("join by other columns")),
+        ] {
+            let parse = |text: &&str| -> BTreeMap<_, _> {
+                let pairs = text.split(' ').filter_map(|pair| pair.split_once('>'));
+                pairs.map(|(from, to)| (to.to_owned(), from.to_owned())).collect()
+            };
+            let foreign_keys: Vec<_> = written.iter().map(parse).collect();
+            let [by, key] = [by, key].map(|names| Vec::from_iter(names.split(' ')));
+
+            let found = referenced_columns(&by, &key, &Vec::from_iter(&foreign_keys));
+            let found = found.map(|it| it.map(|names| names.join(" "))).map_err(|(_, it)| it);
+            let expected = expected.map(|it| it.map(str::to_owned)).map_err(str::to_owned);
+            assert_eq!(found, expected, "{written:?}");
+        }
     }
 
     #[test]

@@ -60,6 +60,9 @@ fn check_members(members: &[OutlineMember], outer_path: &str, depth: usize) -> R
         if member.by.is_empty() {
             return Err(format!("{path} needs a column in `by`"));
         }
+        if !member.to.is_empty() {
+            return Err(format!("{path} cannot have `to`, which the source's foreign key decides"));
+        }
         check_members(&member.members, &path, depth + 1)?;
     }
     Ok(())

@@ -8,11 +8,13 @@ use highwater_cdc::encode::Format;
 use highwater_cdc::rules::SourceCatalog;
 use highwater_cdc::source::{DatabaseConnector, DatabasePlugin, Output};
 use highwater_cdc::task::request::Arguments;
+use highwater_connector::definitions::{Definitions, Detail};
 use highwater_connector::{
     Claim, Config, ConfigDef, Finding, MovePlan, MoveTarget, OffsetChange, OffsetDecision, Problem,
     SourceOffset, UrlForm,
 };
 
+use crate::catalog::joinable_tables;
 use crate::error::Result;
 use crate::monitor::rule_catalog;
 use crate::name::TableName;
@@ -68,6 +70,11 @@ impl DatabasePlugin for MySqlSource {
 
     async fn resolve_request(settings: Settings, arguments: &Arguments) -> Result<Vec<TableName>> {
         request::resolve(&settings, arguments).await
+    }
+
+    /// Lists only the foreign keys. Whoever needs more queries the database.
+    async fn definitions(settings: Settings, _detail: Detail) -> Result<Option<Definitions>> {
+        joinable_tables(&settings).await.map(Some)
     }
 
     async fn rule_catalog(settings: Settings) -> Result<Option<SourceCatalog>> {

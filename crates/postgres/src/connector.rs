@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use highwater_connector::definitions::{Definitions, Detail};
 use highwater_connector::{
     Claim, Config, ConfigDef, ConnectorError, ExactlyOnce, Finding, Hold, MovePlan, MoveTarget,
     OffsetChange, OffsetDecision, OperatorAction, Outcome, Problem, RecordForm, SideTopics,
@@ -152,6 +153,15 @@ impl SourceConnector for PostgresConnector {
         offset: Option<&SourceOffset>,
     ) -> Result<Vec<Finding>, ConnectorError> {
         doctor::examine(&Settings::new(config)?, offset).await
+    }
+
+    /// Lists only the foreign keys. Whoever needs more queries the database.
+    async fn definitions(
+        &self,
+        config: &Config,
+        _detail: Detail,
+    ) -> Result<Option<Definitions>, ConnectorError> {
+        Catalog::connect(&Settings::new(config)?.login).await?.foreign_keys().await.map(Some)
     }
 
     async fn report(

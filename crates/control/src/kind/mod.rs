@@ -73,7 +73,8 @@ pub mod internal {
     pub use super::registry::{feature_error, require_class, set_missing_features};
     pub use super::setting_changes::{SettingChanges, refuse_or_warn};
     pub use crate::documents::{
-        DOCUMENTS, DocumentOutline, OutlineMember, member_key, names_table, root_key,
+        DOCUMENTS, DocumentOutline, OutlineMember, member_key, names_table, referenced_columns,
+        root_key,
     };
 }
 

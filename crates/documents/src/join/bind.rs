@@ -30,6 +30,8 @@ pub(crate) struct Binder<'a> {
     pub(crate) filled: BTreeMap<String, u32>,
     /// The tables that the source will not read.
     pub(crate) uncaptured: &'a BTreeSet<String>,
+    /// The reason of each root that has a member whose foreign key cannot be followed.
+    pub(crate) unjoinable: BTreeMap<String, String>,
 }
 
 impl<'a> Binder<'a> {
@@ -46,7 +48,8 @@ impl<'a> Binder<'a> {
     pub(crate) fn bind(&self, root: &str, members: &[OutlineMember]) -> Result<Join, Obstacle> {
         // A table that waits must not hide another one that has stopped.
         let mut tables = member_tables(members).into_iter().chain([root]);
-        if let Some(reason) = tables.find_map(|table| self.stop_reason(table)) {
+        let reason = tables.find_map(|table| self.stop_reason(table));
+        if let Some(reason) = reason.or_else(|| self.unjoinable.get(root).cloned()) {
             return Err(Obstacle::Stopped(reason));
         }
 
@@ -116,10 +119,10 @@ struct NamedFields<'a> {
     fields: &'a [Field],
 }
 
-/// The columns of a join condition. Both lists have the order of the key.
+/// The columns of a join condition. Both lists have the order of `by`.
 struct ColumnPairs {
     referring: Vec<JoinColumn>,
-    key: Vec<JoinColumn>,
+    referenced: Vec<JoinColumn>,
 }
 
 /// Joins a member to its outer table. An error continues the sentence "the member X of its documents".
@@ -134,25 +137,37 @@ fn edge(
         return Err(format!("has the name of a column of {outer_table}; rename one of them"));
     }
 
-    let OutlineMember { name, is_many, by, .. } = member;
-    // The rows of a list refer to the outer row's key. Otherwise the outer row refers to the inner one's.
+    let OutlineMember { name, is_many, .. } = member;
+    // The rows of a list refer to the outer row. Otherwise the outer row refers to the inner one.
     let (outer_columns, inner_columns) = if *is_many {
-        let pairs = join_columns(by, inner, outer)?;
-        (pairs.key, pairs.referring)
+        let pairs = join_columns(member, inner, outer)?;
+        (pairs.referenced, pairs.referring)
     } else {
-        let pairs = join_columns(by, outer, inner)?;
-        (pairs.referring, pairs.key)
+        let pairs = join_columns(member, outer, inner)?;
+        (pairs.referring, pairs.referenced)
     };
     Ok(Edge { name: name.clone(), is_many: *is_many, outer_node, outer_columns, inner_columns })
 }
 
-/// Pairs the columns `by` of the first table with the key of the second.
+/// Pairs the columns `by` of the first table with the columns `to` of the second, or else with its key.
 fn join_columns(
-    by: &[String],
+    OutlineMember { by, to, .. }: &OutlineMember,
     NamedFields { table, fields }: NamedFields<'_>,
     NamedFields { table: key_table, fields: key_fields }: NamedFields<'_>,
 ) -> Result<ColumnPairs, String> {
-    let key: Vec<_> = key_fields.iter().filter(|field| field.is_key).collect();
+    let named = |name: &String| {
+        key_fields.iter().find(|field| field.name == *name).ok_or_else(|| {
+            format!(
+                "refers to column {name}, which {key_table} lacks; let the source and the destination \
+                 include it, or correct `by`"
+            )
+        })
+    };
+    let key: Vec<_> = if to.is_empty() {
+        key_fields.iter().filter(|field| field.is_key).collect()
+    } else {
+        to.iter().map(named).collect::<Result<_, _>>()?
+    };
     if key.len() != by.len() {
         return Err(format!("needs one column in `by` for each column of the key of {key_table}"));
     }
@@ -172,5 +187,5 @@ fn join_columns(
         referring.push(JoinColumn { name: name.clone(), comparison });
         referred.push(JoinColumn { name: key_field.name.clone(), comparison });
     }
-    Ok(ColumnPairs { referring, key: referred })
+    Ok(ColumnPairs { referring, referenced: referred })
 }

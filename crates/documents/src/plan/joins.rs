@@ -1,109 +1,44 @@
-//! Chooses and checks the columns by which one table refers to the key of another. No I/O.
+//! Chooses and checks the columns by which one table refers to another. No I/O.
 //!
 //! This runs when a pipeline is planned, once for each nested field of a document. The field's `by`
-//! lists the referring columns in the order of that key. If the user omits it, a foreign key
-//! decides.
+//! lists the referring columns. If the user omits it, a foreign key decides. They refer to the
+//! columns that their foreign key names. Without one, they refer to the other table's key.
 //!
 //! A *column* has the source's name, and a *field* has its name after the destination's renames.
 //! Foreign keys name columns, but `by` names fields.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_connector::nearest;
+use highwater_control::kind::internal::referenced_columns;
 use highwater_table_sink::keyed::{Field, FieldType};
-use highwater_table_sink::kind::{PlannedTable, Reference};
+use highwater_table_sink::kind::PlannedTable;
 
 use super::Mistake;
 use crate::join::can_join;
 
-/// Two tables, of which the first has the key of the second.
+/// Two tables, of which the first refers to the second.
 pub(super) struct Join<'a> {
     pub(super) referring: &'a PlannedTable,
     pub(super) referred: &'a PlannedTable,
 }
 
-impl Join<'_> {
-    /// Returns the referring field for each field of the key. `written` is the user's `by`, which
-    /// is empty if it was omitted.
-    pub(super) fn columns(&self, written: &[String]) -> Result<Vec<String>, Mistake> {
-        let by = if written.is_empty() { self.only_foreign_key()? } else { written.to_vec() };
-        let key = self.key();
-        if by.len() != key.len() {
-            let names: Vec<_> = key.iter().map(|field| field.name.as_str()).collect();
-            let what = format!("the key of {} is ({})", self.referred.source, names.join(", "));
-            return Err(Mistake::new(what, "write one column in by for each of those"));
+impl<'a> Join<'a> {
+    /// Returns the user's `by`, or else the fields of the only foreign key.
+    pub(super) fn referring_fields(&self, written: &[String]) -> Result<Vec<String>, Mistake> {
+        if !written.is_empty() {
+            return Ok(written.to_vec());
         }
 
-        for (name, key) in by.iter().zip(key) {
-            self.check_pair(self.referring_field(name)?, key)?;
-        }
-        self.check_order(&by)?;
-        Ok(by)
-    }
-
-    /// Describes the join as an SQL condition.
-    pub(super) fn condition(&self, by: &[String]) -> String {
-        let Self { referring, referred } = self;
-        let equalities = by.iter().zip(self.key()).map(|(name, key)| {
-            format!("{}.{name} = {}.{}", referring.source, referred.source, key.name)
-        });
-        equalities.collect::<Vec<_>>().join(" and ")
-    }
-
-    /// Returns a warning if the source may join texts that the documents do not.
-    pub(super) fn case_warning(&self, by: &[String]) -> Option<String> {
-        let has_text = self.key().iter().any(|field| field.kind == FieldType::Text);
-        (has_text && self.referred.ignores_case).then(|| {
-            format!(
-                "documents compare {} by code points, although the source may ignore case, accents \
-                 and trailing spaces",
-                self.condition(by)
-            )
-        })
-    }
-
-    fn key(&self) -> Vec<&Field> {
-        self.referred.fields.iter().filter(|field| field.is_key).collect()
-    }
-
-    /// Returns the source's names of the referring columns of each foreign key to the whole key.
-    fn foreign_keys(&self) -> BTreeSet<Vec<&str>> {
-        self.referring.references.iter().filter_map(|it| self.referring_columns(it)).collect()
-    }
-
-    /// Returns a foreign key's columns in the order of the referred key, or `None` if it refers to
-    /// anything but that whole key.
-    fn referring_columns<'r>(&self, reference: &'r Reference) -> Option<Vec<&'r str>> {
-        let key = self.key();
-        if reference.parent != self.referred.source || reference.referring.len() != key.len() {
-            return None;
-        }
-
-        let mut columns = Vec::new();
-        for field in key {
-            // A foreign key has the source's names of columns, and a field has the destination's.
-            let mut names = self.referred.field_names.iter();
-            let (key_column, _) = names.find(|(_, field_name)| **field_name == field.name)?;
-            columns.push(reference.referring.get(key_column)?.as_str());
-        }
-        Some(columns)
-    }
-
-    /// Returns the fields of some referring columns, or the first column that the destination
-    /// lacks.
-    fn fields_of<'c>(&self, columns: &[&'c str]) -> Result<Vec<String>, &'c str> {
-        let names = &self.referring.field_names;
-        columns.iter().map(|column| names.get(*column).cloned().ok_or(*column)).collect()
-    }
-
-    /// Returns the referring fields for a member without `by`, which needs exactly one foreign key.
-    fn only_foreign_key(&self) -> Result<Vec<String>, Mistake> {
         let referring = &self.referring.source;
         let referred = &self.referred.source;
-        match Vec::from_iter(self.foreign_keys()).as_slice() {
-            [columns] => self.fields_of(columns).map_err(|column| self.missing_column(column)),
+        let lists = self.foreign_keys().into_iter().map(|pairs| self.ordered_columns(pairs));
+        match Vec::from_iter(lists.collect::<BTreeSet<_>>()).as_slice() {
+            [columns] => {
+                columns.iter().map(|it| Ok(field_of(self.referring, it)?.name.clone())).collect()
+            }
             [] => Err(Mistake::new(
-                format!("{referring} has no foreign key to the key of {referred}"),
+                format!("{referring} has no foreign key to {referred}"),
                 format!("add by: with the column of {referring}, or exchange one and many"),
             )),
             several => {
@@ -116,18 +51,72 @@ impl Join<'_> {
         }
     }
 
-    fn missing_column(&self, column: &str) -> Mistake {
-        let table = &self.referring.source;
-        Mistake::new(
-            format!("the destination does not receive the join column {column:.100} of {table}"),
-            "correct its name, or let the source and the destination include it",
-        )
+    /// Returns the field to which each of `by` refers.
+    pub(super) fn referenced_fields(&self, by: &[String]) -> Result<Vec<&'a Field>, Mistake> {
+        let referring = by.iter().map(|name| self.referring_field(name));
+        let referring = referring.collect::<Result<Vec<_>, _>>()?;
+
+        let columns: Vec<_> = referring.iter().map(|it| column_of(self.referring, it)).collect();
+        let key: Vec<_> = self.key().into_iter().map(|it| column_of(self.referred, it)).collect();
+        let to = match referenced_columns(&columns, &key, &self.foreign_keys()) {
+            Ok(Some(to)) => to.iter().map(|it| field_of(self.referred, it)).collect(),
+            Ok(None) => self.check_key(by).map(|()| self.key()),
+            Err((what, remedy)) => Err(Mistake::new(what, remedy)),
+        }?;
+
+        for (by, to) in referring.iter().zip(&to) {
+            self.check_pair(by, to)?;
+        }
+        Ok(to)
+    }
+
+    /// Describes the join as an SQL condition.
+    pub(super) fn condition(&self, by: &[String], to: &[&Field]) -> String {
+        let Self { referring, referred } = self;
+        let equalities = by.iter().zip(to).map(|(name, to)| {
+            format!("{}.{name} = {}.{}", referring.source, referred.source, to.name)
+        });
+        equalities.collect::<Vec<_>>().join(" and ")
+    }
+
+    /// Returns a warning if the source may join texts that the documents do not.
+    pub(super) fn case_warning(&self, by: &[String], to: &[&Field]) -> Option<String> {
+        let has_text = to.iter().any(|field| field.kind == FieldType::Text);
+        (has_text && self.referred.ignores_case).then(|| {
+            format!(
+                "documents compare {} by code points, although the source may ignore case, accents \
+                 and trailing spaces",
+                self.condition(by, to)
+            )
+        })
+    }
+
+    fn key(&self) -> Vec<&'a Field> {
+        self.referred.fields.iter().filter(|field| field.is_key).collect()
+    }
+
+    /// Returns the foreign keys between the tables. Each has the referring column for each referenced one.
+    fn foreign_keys(&self) -> Vec<&'a BTreeMap<String, String>> {
+        let between =
+            self.referring.references.iter().filter(|it| it.parent == self.referred.source);
+        // A temporal key has no pairs.
+        between.map(|it| &it.referring).filter(|pairs| !pairs.is_empty()).collect()
+    }
+
+    /// Returns a foreign key's referring columns, in the order that the referenced ones have in their table.
+    fn ordered_columns(&self, pairs: &'a BTreeMap<String, String>) -> Vec<&'a str> {
+        let fields = &self.referred.fields;
+        let mut pairs = Vec::from_iter(pairs);
+        pairs.sort_by_key(|(to, _)| {
+            fields.iter().position(|it| column_of(self.referred, it) == *to)
+        });
+        pairs.into_iter().map(|(_, column)| column.as_str()).collect()
     }
 
     fn referring_field(&self, name: &str) -> Result<&Field, Mistake> {
         let fields = &self.referring.fields;
         fields.iter().find(|field| field.name == name).ok_or_else(|| {
-            let mut mistake = self.missing_column(name);
+            let mut mistake = missing_column(self.referring, name);
             if let Some(renamed) = self.referring.field_names.get(name) {
                 mistake.remedy = format!("write {renamed}, because rename applies first");
             } else if let Some(near) = nearest(name, fields.iter().map(|it| it.name.as_str())) {
@@ -137,7 +126,7 @@ impl Join<'_> {
         })
     }
 
-    /// Checks that the referring field `by` can be compared with its field of the key.
+    /// Checks that the referring field `by` can be compared with the field to which it refers.
     fn check_pair(&self, by: &Field, key: &Field) -> Result<(), Mistake> {
         for (table, Field { name, .. }) in [(self.referring, by), (self.referred, key)] {
             if table.masked_fields.contains(name) {
@@ -156,24 +145,37 @@ impl Join<'_> {
         Ok(())
     }
 
-    /// Rejects columns that a foreign key, or else their names, pair with the key in another order.
-    fn check_order(&self, by: &[String]) -> Result<(), Mistake> {
-        let foreign_keys =
-            self.foreign_keys().into_iter().filter_map(|it| self.fields_of(&it).ok());
-        let key_names: Vec<_> = self.key().iter().map(|field| field.name.clone()).collect();
-        let orders: Vec<_> = foreign_keys.chain([key_names]).collect();
-
-        // The first order with the same columns decides, so a foreign key wins over the names.
-        let written = BTreeSet::from_iter(by);
-        match orders.iter().find(|order| BTreeSet::from_iter(*order) == written) {
-            Some(order) if order.as_slice() != by => Err(Mistake::new(
-                format!(
-                    "by must have the order that the key's columns have in {}",
-                    self.referred.source
-                ),
-                format!("write by: [{}]", order.join(", ")),
-            )),
-            _ => Ok(()),
+    /// Checks that `by` has one field for each of the key, and that their names suggest no other order.
+    fn check_key(&self, by: &[String]) -> Result<(), Mistake> {
+        let table = &self.referred.source;
+        let key: Vec<_> = self.key().iter().map(|field| field.name.clone()).collect();
+        let names = key.join(", ");
+        if by.len() != key.len() {
+            let what = format!("the key of {table} is ({names})");
+            return Err(Mistake::new(what, "write one column in by for each of those"));
         }
+        if by != key && BTreeSet::from_iter(by) == BTreeSet::from_iter(&key) {
+            let what = format!("by must have the order that the key's columns have in {table}");
+            return Err(Mistake::new(what, format!("write by: [{names}]")));
+        }
+        Ok(())
     }
+}
+
+fn column_of<'a>(table: &'a PlannedTable, field: &'a Field) -> &'a str {
+    let renamed = table.field_names.iter().find(|(_, name)| **name == field.name);
+    renamed.map_or(&field.name, |(column, _)| column)
+}
+
+fn field_of<'a>(table: &'a PlannedTable, column: &str) -> Result<&'a Field, Mistake> {
+    let name = table.field_names.get(column);
+    let field = table.fields.iter().find(|field| Some(&field.name) == name);
+    field.ok_or_else(|| missing_column(table, column))
+}
+
+fn missing_column(PlannedTable { source, .. }: &PlannedTable, column: &str) -> Mistake {
+    Mistake::new(
+        format!("the destination does not receive the join column {column:.100} of {source}"),
+        "correct its name, or let the source and the destination include it",
+    )
 }

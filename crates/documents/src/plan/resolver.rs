@@ -91,6 +91,7 @@ impl<'a> Resolver<'a> {
                 is_many: member.is_many,
                 table: inner.source.clone(),
                 by,
+                to: Vec::new(),
                 members: nested,
             });
         }
@@ -119,9 +120,10 @@ impl<'a> Resolver<'a> {
             true => Join { referring: inner, referred: outer },
             false => Join { referring: outer, referred: inner },
         };
-        let by = join.columns(&member.by)?;
-        self.resolved.joins.push(format!("{name} has the rows where {}", join.condition(&by)));
-        self.resolved.warnings.extend(join.case_warning(&by));
+        let by = join.referring_fields(&member.by)?;
+        let to = join.referenced_fields(&by)?;
+        self.resolved.joins.push(format!("{name} has the rows where {}", join.condition(&by, &to)));
+        self.resolved.warnings.extend(join.case_warning(&by, &to));
         Ok((inner, by))
     }
 

@@ -27,16 +27,22 @@ fn table(name: &str, columns: &str, references: &[(&str, &[(&str, &str)])]) -> P
 fn shop() -> Vec<PlannedTable> {
     let mut orders = table(
         "s.orders",
-        "id! buyer payer secret note",
+        "id! buyer payer secret note card spare",
         &[
             ("s.people", &[("buyer", "id")]),
             ("s.people", &[("payer", "id")]),
             ("s.shops", &[("shop", "id")]),
+            ("s.cards", &[("card", "number")]),
+            ("s.cards", &[("spare", "code")]),
         ],
     );
     orders.masked_fields.insert("secret".to_owned());
+    let mut cards = table("s.cards", "id! number", &[]);
+    cards.masked_fields.insert("number".to_owned());
     vec![
         orders,
+        cards,
+        table("s.staff", "id! badge chief", &[("s.staff", &[("chief", "badge")])]),
         table("s.people", "id! boss", &[("s.people", &[("boss", "id")])]),
         table("s.shops", "id!", &[]),
         table("s.lines", "order_id! no!", &[("s.orders", &[("order_id", "id")])]),
@@ -59,6 +65,18 @@ fn schemas_and_foreign_keys_complete_a_file() {
 }
 
 #[test]
+fn a_join_leads_to_the_columns_that_its_foreign_key_names() {
+    for (written, condition) in [
+        (r#"{"staff":{"x":{"one":"staff"}}}"#, "s.staff.chief = s.staff.badge"),
+        (r#"{"staff":{"x":{"many":"staff","by":["chief"]}}}"#, "s.staff.chief = s.staff.badge"),
+        (r#"{"parts":{"x":{"one":"lines","by":["n","o"]}}}"#, "s.parts.n = s.lines.no and"),
+    ] {
+        let joins = resolve(&DocumentOutline::parse(written).unwrap(), &shop()).ok().unwrap().joins;
+        assert!(joins[0].contains(condition), "{joins:?}");
+    }
+}
+
+#[test]
 fn a_mistake_names_its_field_and_its_cause() {
     let boss = r#""with":{"b":{"one":"people""#;
     let deep =
@@ -74,10 +92,17 @@ fn a_mistake_names_its_field_and_its_cause() {
         (r#""x":{"one":"people","by":["note"]}"#, "x", "cannot be joined"),
         (r#""x":{"one":"lines","by":["id"]}"#, "x", "is (order_id, no)"),
         (r#""buyer":{"one":"people","by":["buyer"]}"#, "buyer", "already has a column"),
+        (r#""x":{"one":"cards","by":["card"]}"#, "x", "join column number of s.cards is masked"),
         (
-            r#""x":{"many":"lines","with":{"p":{"many":"parts","by":["n","o"]}}}"#,
-            "x.p",
-            "by: [o, n]",
+            r#""x":{"one":"cards","by":["spare"]}"#,
+            "x",
+            "not receive the join column code of s.cards",
+        ),
+        (r#""x":{"one":"cards"}"#, "x", "by: [card] or by: [spare]"),
+        (
+            r#""x":{"many":"lines","with":{"l":{"one":"lines","by":["no","order_id"]}}}"#,
+            "x.l",
+            "by: [order_id, no]",
         ),
         (deep.as_str(), "x.b.b.b", "more than 3 levels"),
     ] {

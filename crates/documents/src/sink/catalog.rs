@@ -51,6 +51,9 @@ pub(super) struct StoredTable {
     pub(super) clear_columns: ClearColumns,
     /// Whether the rows have values that the source masks now. No document may be built from them.
     pub(super) lacks_mask: bool,
+    /// The fields that the source masks now. A task finds them before its first documents.
+    #[serde(skip)]
+    pub(super) masked_fields: BTreeSet<String>,
     /// The join whose links the file keeps, if the table has documents.
     pub(super) join: Option<Join>,
     /// Whether every document counts as marked, and the target may have extra ones.

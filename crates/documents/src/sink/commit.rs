@@ -52,6 +52,7 @@ impl<S: KeyedStore> Session<S> {
         self.catalog.needs_scrub |= has_lost_columns(&earlier, &rows);
 
         // Step 1.
+        self.review_references(&rows).await?;
         self.decide_outputs(&rows);
         self.forget_tables(&rows).await?;
         self.clear_stopped_tables(&rows).await?;
@@ -106,6 +107,7 @@ impl<S: KeyedStore> Session<S> {
         }
 
         let binder = Binder {
+            unjoinable: self.unjoinable_roots(rows),
             state: rows,
             filled: self.catalog.filled_tables(),
             uncaptured: &self.uncaptured,

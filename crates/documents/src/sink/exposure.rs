@@ -110,6 +110,21 @@ impl SentTable {
     }
 }
 
+/// Returns the names of a table's fields that the source masks now.
+pub(super) fn masked_fields(
+    table: &CopiedTable,
+    descriptions: &[TableDescription],
+) -> BTreeSet<String> {
+    let versions = versions_of(descriptions, table.id.as_ref(), &table.source);
+    let hidden =
+        versions.max_by_key(|it| it.identity.revision).map(hidden_columns).unwrap_or_default();
+    let masked = table
+        .columns
+        .iter()
+        .filter(|it| hidden.contains_key(&id_or_name(it.id.as_ref(), &it.name)));
+    masked.map(|column| column.name.clone()).collect()
+}
+
 /// Returns the names of the excluded columns and of those that the source masks, by their ids.
 fn hidden_columns(description: &TableDescription) -> BTreeMap<String, String> {
     let hidden = description.identity.hidden.iter();

@@ -22,6 +22,7 @@
 //! | The description of the file's contents | `catalog` |
 //! | The order of a commit | `commit` |
 //! | Deciding which tables have documents now | `outputs` |
+//! | The columns to which a join leads | `references` |
 //! | The target's state | `target` |
 //! | Indexes and keys in the target | `placement` |
 //! | The copy of a renamed root | `renames` |
@@ -34,6 +35,7 @@ mod delivery;
 mod exposure;
 mod outputs;
 mod placement;
+mod references;
 mod renames;
 mod restrictions;
 mod session;

@@ -9,7 +9,7 @@ use highwater_connector::{TableDescription, schema_topic};
 use highwater_table_sink::keyed::KeyedStore;
 use highwater_table_sink::keyed::layer::SavedState;
 
-use super::exposure::SentTable;
+use super::exposure::{SentTable, masked_fields};
 use super::session::Session;
 use crate::Result;
 use crate::join::Join;
@@ -40,8 +40,11 @@ impl<S: KeyedStore> Session<S> {
             let Some(table) = rows.tables.get(name) else { continue };
             let in_file = SentTable::new(table, &stored.clear_columns, &self.selection);
             let lacks_mask = in_file.lacks_mask(&descriptions);
-            self.needs_commit |= stored.lacks_mask != lacks_mask;
+            let masked_fields = masked_fields(table, &descriptions);
+            self.needs_commit |=
+                stored.lacks_mask != lacks_mask || stored.masked_fields != masked_fields;
             stored.lacks_mask = lacks_mask;
+            stored.masked_fields = masked_fields;
         }
         Ok(())
     }

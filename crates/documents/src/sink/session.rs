@@ -21,6 +21,7 @@ use highwater_table_sink::keyed::{IdPage, KeyedStore, Space, Write};
 use super::Settings;
 use super::catalog::Catalog;
 use super::outputs::Outputs;
+use super::references::References;
 use super::target::{Stamp, Target};
 use crate::Result;
 use crate::file::{Area, FileHandle};
@@ -50,6 +51,7 @@ pub(super) struct Session<S> {
     pub(super) committed: Option<SavedState>,
     /// The tables whose documents are sent or held back, as decided at the last commit.
     pub(super) outputs: Outputs,
+    pub(super) references: References,
     /// The position that a new or restored file must reach before it sends documents, which would
     /// otherwise be older than the target's. `None` if the file is not behind.
     pub(super) catch_up: Progress,
@@ -108,6 +110,7 @@ impl<S: KeyedStore> Session<S> {
             target,
             committed: None,
             outputs: Outputs::default(),
+            references: References::default(),
             catch_up: None,
             reads: HashMap::new(),
             uncaptured: BTreeSet::new(),

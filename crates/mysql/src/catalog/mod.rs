@@ -2,6 +2,7 @@
 //! `client`, `binlog`, `schema` and `offset` modules.
 
 mod dictionary;
+mod joins;
 mod locks;
 mod lookahead;
 mod relations;
@@ -13,6 +14,7 @@ pub(crate) use dictionary::{
     DictionaryLookup, definition, definitions, large_tables, listed_definition, tables,
     transaction_versioned_tables,
 };
+pub(crate) use joins::joinable_tables;
 pub(crate) use locks::{is_locked, probe, with_brief_wait};
 use lookahead::Lookahead;
 pub(crate) use lookahead::Outlook;

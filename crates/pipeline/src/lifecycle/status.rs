@@ -189,7 +189,7 @@ fn document_sentences(stored: &StoredConnector) -> Vec<String> {
 
 fn member_sentences(outer: &str, members: &[OutlineMember]) -> Vec<String> {
     let mut sentences = Vec::new();
-    for OutlineMember { name, is_many, table, by, members } in members {
+    for OutlineMember { name, is_many, table, by, members, .. } in members {
         let path = format!("{outer}.{name}");
         let rows = if *is_many { "the rows" } else { "the row" };
         sentences.push(format!("{path} has {rows} of {table}, joined by {}.", by.join(", ")));

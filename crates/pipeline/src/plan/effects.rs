@@ -469,7 +469,7 @@ impl EffectPlanner<'_> {
         &mut self,
         destination: &DestinationChange<'_>,
     ) -> Result<(), CommandError> {
-        let DestinationChange { wanted, change, members, outdated, released } = destination;
+        let DestinationChange { wanted, change, members, outdated, released, .. } = destination;
         let key = &wanted.spec.key;
         let part = wanted.part.name.as_str();
         let kind = wanted.kind;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use highwater_connector::remedy::Action;
-use highwater_connector::{ConnectorError, Retry, SinkContext, schema_topic};
+use highwater_connector::{ConnectorError, Dialect, Retry, SinkContext, schema_topic};
 use highwater_database::internal::SessionKeeper;
 
 use super::changes::{CreatedEffect, CreatedObjects};
@@ -688,6 +688,8 @@ async fn read_source(
         None => Ok(None),
     };
     let read = read.map_err(|error| definitions_error(&error))?;
+    // The connectors of the other databases list only foreign keys.
+    let read = read.filter(|it| matches!(it.dialect, Dialect::Oracle | Dialect::SqlServer));
     let definitions = &read.ok_or_else(|| {
         let what = "no Oracle or SQL Server connector of this server writes the sink's topic";
         stop(code::TABLE, what, "create that connector, or set schema.copy=none")

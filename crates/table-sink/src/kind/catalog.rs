@@ -95,12 +95,20 @@ pub(super) async fn planned_tables(
         // Other checks report a rule that cannot be applied.
         let shape = from_source.shape_of(table).or_else(|| from_catalog.shape_of(table));
         let rules = shape.and_then(|it| it.as_ref().ok()).map(|it| it.columns());
-        let has_citext_key =
-            description.columns.iter().any(|it| it.key && it.source_type.ends_with("citext"));
+        let is_joinable = |column: &Column| {
+            let mut references = references.values().flatten();
+            column.key
+                || references
+                    .any(|it| it.parent == *table && it.referring.contains_key(&column.name))
+        };
+        let has_citext_key = description
+            .columns
+            .iter()
+            .any(|it| it.source_type.ends_with("citext") && is_joinable(it));
 
         let mut planned = apply_rules(description, name, rules.unwrap_or_default());
         planned.add_source_masks(&keys.configured);
-        planned.references = references.remove(&planned.source).unwrap_or_default();
+        planned.references = references.get(&planned.source).cloned().unwrap_or_default();
         planned.ignores_case =
             has_citext_key || matches!(received.dialect, Dialect::MySql | Dialect::SqlServer);
         planned

@@ -108,7 +108,6 @@ impl Checks<'_> {
 pub(super) struct SampledCell {
     /// The column's name in the destination.
     pub(super) name: String,
-    pub(super) is_key: bool,
     /// The source's value, which must not be shown.
     pub(super) read: Option<String>,
     pub(super) shown: Option<String>,
@@ -190,7 +189,6 @@ fn sampled_cell(column: &SentColumn<'_>, values: &BTreeMap<&str, &str>) -> Sampl
     let described = &column.source.described;
     SampledCell {
         name: column.name.to_owned(),
-        is_key: described.key,
         read: values.get(described.name.as_str()).map(|value| (*value).to_owned()),
         shown: shown_value(column, values),
     }

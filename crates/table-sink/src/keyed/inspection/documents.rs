@@ -1,8 +1,8 @@
 //! Describes and decodes documents with nested rows for `verify`. No I/O.
 //!
 //! A *member* is a field of an *outer* row that holds *inner* rows of another table. With `is_many`, the inner
-//! rows refer to the outer row's key, as items do to their order. Otherwise the outer row refers to the key of
-//! one inner row, as an order does to its customer. `by` names the referring columns in the key's order.
+//! rows refer to the outer row, as items do to their order. Otherwise the outer row refers to one inner row, as
+//! an order does to its customer. `by` names the referring columns, in the order of `to` or else of the key.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,11 @@ pub(super) fn nested_tables(
         let inner_fields = field_named(fields, &member.name)?.members.as_slice();
         let (referring, referred) =
             if member.is_many { (inner_fields, fields) } else { (fields, inner_fields) };
-        let key: Vec<_> = referred.iter().filter(|field| field.is_key).collect();
+        let key: Vec<_> = if member.to.is_empty() {
+            referred.iter().filter(|field| field.is_key).collect()
+        } else {
+            member.to.iter().filter_map(|name| field_named(referred, name)).collect()
+        };
         if key.len() != member.by.len() {
             return None;
         }
