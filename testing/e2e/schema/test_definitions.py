@@ -33,6 +33,7 @@ CHANGES = {
     "identity of column id of public.client": "ALTER TABLE client ALTER id SET INCREMENT 3",
     "default of column n of public.client": "ALTER TABLE client ALTER n DROP DEFAULT",
     "storage of column note of public.client": "ALTER TABLE client ALTER note SET STORAGE EXTENDED",
+    "options of column n of public.client": "ALTER TABLE client ALTER n SET (n_distinct = 6)",
     "option fillfactor of public.client": "ALTER TABLE client SET (fillfactor = 70)",
     "comment on column n of public.client": "COMMENT ON COLUMN client.n IS NULL",
     "foreign key sale_client_fkey of public.sale": "ALTER TABLE sale ALTER CONSTRAINT sale_client_fkey DEFERRABLE",

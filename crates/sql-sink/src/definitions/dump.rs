@@ -147,6 +147,19 @@ fn choose_phase(kind: &str, name: &str, sql: &str) -> DumpPhase {
     }
 }
 
+/// Removes the server's own options from a line that sets a column's options. Returns `None` if no
+/// option remains.
+///
+/// A `pg_dump` that is older than its server prints `pg_attver`, which an older target rejects.
+fn without_internal_options(line: &str) -> Option<String> {
+    let statement = line.strip_suffix(");").filter(|_| line.starts_with("ALTER "));
+    let Some((column, options)) = statement.and_then(|sql| sql.rsplit_once(" SET (")) else {
+        return Some(line.to_owned());
+    };
+    let kept: Vec<_> = options.split(", ").filter(|option| !option.starts_with("pg_")).collect();
+    (!kept.is_empty()).then(|| format!("{column} SET ({});", kept.join(", ")))
+}
+
 /// Splits a dump into its objects, in the dump's order.
 pub(super) fn parse(dump: &str) -> Vec<DumpEntry> {
     let dump = dump.rsplit_once(TRAILER).map_or(dump, |(objects, _)| objects);
@@ -178,6 +191,11 @@ pub(super) fn parse(dump: &str) -> Vec<DumpEntry> {
         };
 
         let mut sql = sql.to_owned();
+        if matches!(kind, "TABLE" | "FOREIGN TABLE" | "MATERIALIZED VIEW") {
+            let lines: Vec<_> = sql.split('\n').filter_map(without_internal_options).collect();
+            sql = lines.join("\n").trim_end().to_owned();
+        }
+
         let is_forcing = |line: &&str| {
             line.starts_with("ALTER TABLE ") && line.ends_with(" FORCE ROW LEVEL SECURITY;")
         };
@@ -222,4 +240,31 @@ pub(super) fn parse(dump: &str) -> Vec<DumpEntry> {
             postponed.iter().find(is_subject).map_or(comment.phase, |entry| entry.phase);
     }
     entries
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sql_of(kind: &str, sql: &str) -> String {
+        let dump = format!("{HEADER}t; Type: {kind}; Schema: public; Owner: -\n--\n\n{sql}\n\n");
+        parse(&dump).remove(0).sql
+    }
+
+    #[test]
+    fn internal_options_of_columns_are_not_copied() {
+        let create = "CREATE TABLE public.t (\n    a integer,\n    b text\n)";
+        let alter = "ALTER TABLE ONLY public.t ALTER COLUMN";
+        let only_internal = format!("{create};\n{alter} a SET (pg_attver=7);");
+        assert_eq!(sql_of("TABLE", &only_internal), create);
+
+        let mixed = format!("{only_internal}\n{alter} b SET (n_distinct=5, pg_attver=7);");
+        assert_eq!(sql_of("TABLE", &mixed), format!("{create};\n{alter} b SET (n_distinct=5)"));
+    }
+
+    #[test]
+    fn body_of_a_routine_is_unchanged() {
+        let routine = "CREATE FUNCTION f() AS $$\nALTER TABLE t ALTER a SET (pg_attver=7);\n$$";
+        assert_eq!(sql_of("FUNCTION", routine), routine);
+    }
 }

@@ -21,7 +21,9 @@ WITH spaces AS (
     WHERE (c.tableoid, c.oid) NOT IN (TABLE members)
 ), columns AS (
     SELECT r.oid, catalog, quoted, relkind, relispartition, alter_only, alter_all, attname, attnum, attnotnull,
-        attidentity, attgenerated, attoptions, attfdwoptions, nullif(attstattarget, -1) AS statistics,
+        attidentity, attgenerated, attfdwoptions, nullif(attstattarget, -1) AS statistics,
+        -- The server keeps its own values, such as pg_attver, among the options. DDL cannot set them.
+        (SELECT string_agg(o, ', ' ORDER BY o COLLATE "C") FROM unnest(attoptions) o WHERE o !~ '^pg_') AS tuning,
         nullif(attstorage, typstorage) AS storage, typstorage,
         nullif(to_jsonb(a) ->> 'attcompression', '') AS compression,
         format('ALTER %I ', attname) AS clause,
@@ -252,8 +254,7 @@ WITH spaces AS (
             'SET STORAGE ' || (storages ->> typstorage::text)),
         ('compression of column', CASE compression WHEN 'p' THEN 'pglz' WHEN 'l' THEN 'lz4' END, 'SET COMPRESSION ',
             'SET COMPRESSION default'),
-        ('options of column', '(' || array_to_string(attoptions, ', ') || ')', 'SET ',
-            'RESET (n_distinct, n_distinct_inherited)')
+        ('options of column', '(' || tuning || ')', 'SET ', 'RESET (n_distinct, n_distinct_inherited)')
     ) own(kind, content, setting, removal)
     UNION ALL
     SELECT 'default of column', attname, c.oid, d.tableoid, d.oid, 0, attname, body, alter_only || clause,
