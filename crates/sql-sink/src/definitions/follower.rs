@@ -107,6 +107,8 @@ pub(crate) struct Follower {
     textual_times: BTreeMap<TableName, BTreeSet<String>>,
     /// The id of the last narrowing (a change of columns to smaller types) that the sink has noticed.
     narrowing: String,
+    /// Whether the last check has found a level under which columns can be narrowed. A rehearsal can raise it.
+    may_be_narrowed: bool,
 }
 
 impl Default for Follower {
@@ -130,6 +132,7 @@ impl Default for Follower {
             keys: BTreeMap::new(),
             textual_times: BTreeMap::new(),
             narrowing: String::new(),
+            may_be_narrowed: false,
         }
     }
 }
@@ -180,6 +183,7 @@ impl Follower {
         let mut raised = settings.clone();
         raised.schema_copy.level = runner.store().level(settings.schema_copy.level).await?;
         runner.settings = &raised;
+        self.may_be_narrowed = can_be_narrowed(&raised);
 
         let outcome = self.apply(&mut runner, occasion).await;
         runner.unlock().await?;
@@ -213,7 +217,7 @@ impl Follower {
         target: &mut Target,
         settings: &Settings,
     ) -> Result<bool> {
-        if !can_be_narrowed(settings) {
+        if !self.may_be_narrowed && !can_be_narrowed(settings) {
             return Ok(false);
         }
 
@@ -231,7 +235,7 @@ impl Follower {
     /// Fails with a retryable error if a narrowing has begun since [`Self::notice_narrowing`]. A later
     /// one waits for the open transaction, so it sees that transaction's values.
     pub(crate) async fn hold_types(&self, target: &mut Target, settings: &Settings) -> Result<()> {
-        if !can_be_narrowed(settings) {
+        if !self.may_be_narrowed && !can_be_narrowed(settings) {
             return Ok(());
         }
 

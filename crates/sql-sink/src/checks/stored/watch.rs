@@ -339,7 +339,7 @@ impl<'a> Watch<'a> {
             )
         };
 
-        let trigger = |(event, images): (&str, &[&str])| {
+        let trigger = |event: &str, images: &[&str]| {
             format!(
                 "CREATE TRIGGER {}_{number}_{event} AFTER {event} ON {} FOR EACH ROW BEGIN
                  DECLARE CONTINUE HANDLER FOR 1054, 1146 BEGIN END;
@@ -349,8 +349,11 @@ impl<'a> Watch<'a> {
                 images.iter().map(note).collect::<String>()
             )
         };
-        let events = [("insert", &["NEW"][..]), ("update", &["OLD", "NEW"]), ("delete", &["OLD"])];
-        events.map(trigger).into()
+        vec![
+            trigger("insert", &["NEW"]),
+            trigger("update", &["OLD", "NEW"]),
+            trigger("delete", &["OLD"]),
+        ]
     }
 }
 
