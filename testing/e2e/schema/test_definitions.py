@@ -280,14 +280,6 @@ class Definitions(CutoverTest):
         self.assertIn("extension citext belongs to open", owner)
         self.assertIn("publication p differs", publication)
 
-    def test_a_pipeline_without_a_ledger_drops_its_outdated_objects(self) -> None:
-        source, target = self.begin("""CREATE TABLE t (id int PRIMARY KEY); CREATE VIEW v AS TABLE t;
-            CREATE TRIGGER quiet BEFORE UPDATE ON t FOR EACH ROW
-            EXECUTE FUNCTION suppress_redundant_updates_trigger()""")
-        target.run("DELETE FROM highwater_tables WHERE target_table LIKE '+.%'")
-        source.run("DROP VIEW v; DROP TRIGGER quiet ON t")
-        self.assert_moves(source, target)
-
     def test_a_prepared_target_attaches_an_existing_table(self) -> None:
         table = "CREATE TABLE next (LIKE visit INCLUDING ALL);"
         for prepared in (VISITS, VISITS + table):

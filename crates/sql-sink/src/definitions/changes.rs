@@ -1,9 +1,12 @@
 //! Plans the statements that bring a target table to its wanted definition, without I/O.
 
+mod printed;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use self::printed::PrintedObject;
 use super::model::{
     DefinedColumn, DefinedTable, DefinitionCatalog, IndexOrConstraint, ObjectKind, Omission, Reason,
 };
@@ -26,6 +29,9 @@ pub(super) struct CreatedObjects {
     pub(super) target: TableName,
     /// The definition of each index and constraint, by [`IndexOrConstraint::key`].
     pub(super) objects: BTreeMap<String, String>,
+    /// The same objects as the target last printed them, which reveals one that the operator has replaced.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) printed: BTreeMap<String, PrintedObject>,
     /// The default expressions that Highwater has set, by column name.
     pub(super) defaults: BTreeMap<String, String>,
     pub(super) generated: BTreeMap<String, Expression>,
@@ -377,9 +383,29 @@ impl DefinitionComparison<'_> {
     /// since dropped or changed it.
     fn is_outdated(&self, object: &IndexOrConstraint) -> bool {
         let Some(applied) = self.created.objects.get(&object.key()) else { return false };
-        self.wanted
-            .object(&object.key())
-            .is_none_or(|new| *applied != new.definition && object.definition != new.definition)
+        let is_changed = |new: &IndexOrConstraint| {
+            *applied != new.definition && object.definition != new.definition
+        };
+        self.owns(object) && self.wanted.object(&object.key()).is_none_or(is_changed)
+    }
+
+    /// Returns true if an index or constraint of the target is the one that Highwater created.
+    fn owns(&self, object: &IndexOrConstraint) -> bool {
+        let Self { editor: TableEditor { table, .. }, wanted, created, .. } = self;
+        let key = object.key();
+        // A name is claimed before its object is created, so the operator may have come first.
+        let has_other_columns = |new: &IndexOrConstraint| {
+            let is_plain = |it: &IndexOrConstraint| {
+                !it.columns.is_empty() && it.columns.iter().all(|name| table.column(name).is_some())
+            };
+            created.objects.get(&key) == Some(&new.definition)
+                && is_plain(object)
+                && is_plain(new)
+                && object.columns != new.columns
+        };
+        created.owns(table, object)
+            && (created.printed.contains_key(&key)
+                || !wanted.object(&key).is_some_and(has_other_columns))
     }
 
     /// Returns true if an index that MySQL may need for an auto-incrementing `column` is about to be
@@ -520,7 +546,7 @@ impl DefinitionComparison<'_> {
     pub(super) fn claimed(&self) -> CreatedObjects {
         let table = self.editor.table;
         let mut created = self.created.clone();
-        created.objects.retain(|key, _| table.object(key).is_some());
+        created.objects.retain(|key, _| table.object(key).is_some_and(|old| self.owns(old)));
         created.defaults.retain(|name, _| table.column(name).is_some());
         created.generated.retain(|name, _| {
             table.column(name).is_some_and(|column| !column.generated.is_empty())
@@ -529,10 +555,17 @@ impl DefinitionComparison<'_> {
         created.partitions.extend(self.wanted.partitions.iter().map(|own| own.name.clone()));
 
         for object in &self.wanted.objects {
-            if table.object(&object.key()).is_none_or(|old| !self.is_outdated(old)) {
+            // The operator's object is taken over only if it is the same as the source's.
+            let is_copy = |old: &IndexOrConstraint| {
+                old.definition == object.definition || self.owns(old) && !self.is_outdated(old)
+            };
+            if table.object(&object.key()).is_none_or(is_copy) {
                 created.objects.insert(object.key(), object.definition.clone());
             }
         }
+
+        let own = table.objects.iter().filter(|old| created.objects.contains_key(&old.key()));
+        created.printed = own.map(|old| (old.key(), PrintedObject::of(table, old))).collect();
 
         for new in &self.wanted.columns {
             let old = table.column(&new.name);
@@ -559,6 +592,14 @@ impl DefinitionComparison<'_> {
 }
 
 impl CreatedObjects {
+    /// Returns true if an index or constraint of `table` is recorded, and has not been replaced since.
+    pub(super) fn owns(&self, table: &DefinedTable, object: &IndexOrConstraint) -> bool {
+        let key = object.key();
+        let Some(applied) = self.objects.get(&key) else { return false };
+        *applied == object.definition
+            || !self.printed.get(&key).is_some_and(|printed| printed.is_replaced_by(table, object))
+    }
+
     /// Adds an adopted table's constraints to `wanted`, even if the sink's level creates none. They
     /// would otherwise look as if the source had dropped them.
     pub(super) fn keep_adopted(&self, source: &DefinedTable, wanted: &mut DefinedTable) {

@@ -4,13 +4,14 @@
 //! compares those objects with the source, and drops or replaces the outdated ones.
 
 mod adoption;
+mod owners;
 mod public_routines;
 mod rebuilds;
 mod shaped_objects;
 mod shaped_views;
 mod trial;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use highwater_connector::ConnectorError;
 use highwater_connector::definitions::Definitions;
@@ -27,7 +28,7 @@ use super::reader::{CatalogSession, unreadable_catalog};
 use super::reconcile::{ReconcileScope, reconcile};
 use super::runner::DdlRunner;
 use super::script::Script;
-use super::store::SchemaCopyState;
+use super::store::{DefinitionOwners, SchemaCopyState};
 use super::wanted::TableTranslator;
 use super::{CopyLevel, partitions, prepared, read_only, shared_engine, target_catalog};
 use crate::error::{Result, code, stop};
@@ -35,28 +36,6 @@ use crate::shared::record::{TableName, target_table};
 use crate::shared::settings::{ROLE_MAP, Settings};
 use crate::shared::target::{PrefetchRequest, Target};
 use crate::shared::types::Engine;
-
-/// Lists the routines and views of a PostgreSQL database. Each row has the name, spelled as by
-/// [`DumpEntry::replaceable_name`], and a hash of the definition.
-const ROUTINES_AND_VIEWS: &str = "
-    SELECT format('%s.%s(%s)', nspname, proname, oidvectortypes(proargtypes)),
-        encode(sha256(convert_to(pg_get_functiondef(p.oid), 'UTF8')), 'hex')
-    FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace
-    WHERE prokind IN ('f', 'p') AND nspname NOT IN ('pg_catalog', 'information_schema')
-    UNION ALL
-    SELECT format('%s.%s', schemaname, viewname), encode(sha256(convert_to(definition, 'UTF8')), 'hex')
-    FROM pg_views WHERE schemaname NOT IN ('pg_catalog', 'information_schema')";
-
-/// Lists the views, triggers and policies that are newer than Highwater's tables. Each row has the
-/// [`DumpEntry::key`] and the id for the ledger.
-const NEWER_OBJECTS: &str = "
-    SELECT concat(kind, ' ', nspname, '.', relname, ' ' || name), concat(lower(kind), ' ', class, ':', id, ' ', name)
-    FROM (SELECT CASE relkind WHEN 'm' THEN 'MATERIALIZED VIEW' ELSE 'VIEW' END, tableoid, oid, oid, NULL::name
-            FROM pg_class WHERE relkind IN ('v', 'm')
-        UNION ALL SELECT 'TRIGGER', tableoid, oid, tgrelid, tgname FROM pg_trigger
-        UNION ALL SELECT 'POLICY', tableoid, oid, polrelid, polname FROM pg_policy) found(kind, class, id, relation, name)
-    JOIN pg_class c ON c.oid = relation JOIN pg_namespace n ON n.oid = relnamespace
-    WHERE id > 'highwater_tables'::regclass::oid";
 
 /// The most times that the copier creates what is missing. The removal of an outdated object can take
 /// others with it, or make room for them.
@@ -274,9 +253,9 @@ impl Copier {
                 None => Script::of_tables(&translator, &source.others, self.may_add_links()),
                 Some(objects) => {
                     let mut script = Script::of_tables(&translator, &[], self.may_add_links());
-                    let preexisting = BTreeSet::new();
+                    let owners = DefinitionOwners::default();
                     let planned =
-                        self.plan_objects(objects, &source.catalog, &source.others, &preexisting);
+                        self.plan_objects(objects, &source.catalog, &source.others, &owners);
                     script.append(Box::pin(planned).await?);
                     script
                 }
@@ -315,6 +294,7 @@ impl Copier {
             for expression in created.generated.values_mut() {
                 expression.target.clear();
             }
+            created.printed.clear();
         }
         Ok(script)
     }
@@ -352,6 +332,8 @@ impl Copier {
         }
 
         runner.target.end_prefetch().await?;
+        let mut session = read_only(&self.settings.address, "target").await?;
+        Box::pin(self.review_owners(&mut runner, &mut session)).await?;
         runner.store().claim(script.claims.clone()).await?;
         let pass = self.begin_pass(&mut runner, Stage::CaughtUp).await?;
         let closed = Box::pin(self.closed_routines()).await?;
@@ -362,26 +344,12 @@ impl Copier {
             pass.end(&mut runner).await?;
         }
 
+        runner.store().settle(&mut session).await?;
         runner.unlock().await?;
         Ok(Preview {
             sql: script.text(self.settings.engine()),
             omissions: [runner.rejected, script.all_omissions()].concat(),
         })
-    }
-
-    /// Returns the names of the routines and views from `pg_dump` that already exist in the target
-    /// with a different definition.
-    async fn differing_definitions(&self, entries: &[DumpEntry]) -> Result<BTreeSet<String>> {
-        let names: BTreeSet<_> = entries.iter().filter_map(DumpEntry::replaceable_name).collect();
-        let mut target = read_only(&self.settings.address, "target").await?;
-        let mut rows = CatalogSession::Separate(&mut target).rows(ROUTINES_AND_VIEWS).await?;
-        rows.retain(|row| row.first().is_some_and(|name| names.contains(name)));
-        if !rows.is_empty() {
-            let mut source = self.source_session().await?;
-            let originals = CatalogSession::Separate(&mut source).rows(ROUTINES_AND_VIEWS).await?;
-            rows.retain(|row| !originals.contains(row));
-        }
-        Ok(rows.into_iter().filter_map(|row| row.into_iter().next()).collect())
     }
 
     /// Returns the `ALTER DATABASE` statement that adds a schema to a PostgreSQL target's
@@ -404,24 +372,12 @@ impl Copier {
         Ok(target.rows(&sql).await.map_err(unreadable_catalog)?.concat().pop())
     }
 
-    /// Stores the pipeline's state of the schema copy: the dumped objects that can block a schema change,
-    /// and the target's own routines and views, which are determined only once.
+    /// Stores the facts about the pipeline that the running sink cannot see.
     async fn store_pipeline(&self, runner: &mut DdlRunner<'_>) -> Result<()> {
-        let SchemaCopyState { mut dumped, mut preexisting, .. } = runner.store().pipeline().await?;
-        let entries = self.dumped().filter(|entries| self.entries.is_some() || !entries.is_empty());
-        if let (Some(entries), None) = (entries, &preexisting) {
-            preexisting = Some(self.differing_definitions(entries).await?);
-        }
-
-        let preexisting_views =
-            preexisting.iter().flatten().map(|name| format!("VIEW {name}")).collect();
-        adopt_dumped(runner, &(&dumped - &preexisting_views)).await?;
-        // A shaped copy gets only some of its entries, and records each when it is created.
-        let blocking = self.entries.iter().flatten().filter(|entry| entry.can_block_changes());
-        dumped.extend(blocking.map(DumpEntry::key));
         let has_all_columns = !self.selection.has_column_rules;
         let is_full = self.is_handing_over && self.settings.schema_copy.level == CopyLevel::Full;
-        let state = SchemaCopyState { has_all_columns, dumped, preexisting, is_full };
+        let state =
+            SchemaCopyState { has_all_columns, is_full, ..runner.store().pipeline().await? };
         runner.store().set_pipeline(&state).await
     }
 
@@ -443,6 +399,8 @@ impl Copier {
         let rejected_partitions = std::mem::take(&mut runner.rejected);
 
         let closed = Box::pin(self.closed_routines()).await?;
+        let mut owners = Box::pin(self.review_owners(&mut runner, &mut session)).await?;
+        Box::pin(self.release_replaced_objects(&mut runner, &mut session)).await?;
         let mut pass = self.begin_pass(&mut runner, stage).await?;
         if let Some(pass) = &mut pass {
             pass.clear_way(&mut runner).await?;
@@ -451,7 +409,7 @@ impl Copier {
         let mut omissions = Vec::new();
         for round in 1..=ROUNDS {
             runner.rejected.clear();
-            omissions = self.finish_once(&mut runner, &mut session, stage).await?;
+            omissions = self.finish_once(&mut runner, &mut session, &mut owners, stage).await?;
             // A statement can need an object that a later one has created.
             let mut needs_another_round =
                 round == 1 && !runner.rejected.is_empty() && runner.successes > 0;
@@ -470,6 +428,7 @@ impl Copier {
             pass.postpone_partitioning(&mut omissions);
             pass.end(&mut runner).await?;
         }
+        runner.store().settle(&mut session).await?;
         runner.unlock().await?;
         Ok([omissions, rejected_partitions, runner.rejected].concat())
     }
@@ -552,6 +511,7 @@ impl Copier {
         &self,
         runner: &mut DdlRunner<'_>,
         session: &mut ReadOnlySession,
+        owners: &mut DefinitionOwners,
         stage: Stage,
     ) -> Result<Vec<Omission>> {
         let is_cutover = stage == Stage::Cutover;
@@ -599,12 +559,11 @@ impl Copier {
             };
 
             script = Script::of_dump(entries, adds_links);
-            let preexisting = runner.store().pipeline().await?.preexisting.unwrap_or_default();
             script.after.clear();
             for entry in entries.iter().filter(is_due) {
-                if entry.replaceable_name().is_some_and(|name| preexisting.contains(&name)) {
+                if owners.keeps_namesake(entry) {
                     script.omissions.push(entry.kept_in_target());
-                } else {
+                } else if !owners.keeps_comment(entry) {
                     script.after.extend(entry.create_or_update());
                 }
             }
@@ -616,8 +575,11 @@ impl Copier {
                 outcome.omissions.into_iter().filter(|own| own.reason != Reason::AtCutover),
             );
         } else if let Some(objects) = &self.shaped_objects {
-            script = Box::pin(self.follow_objects(runner, session, objects, &source.others, stage))
-                .await?;
+            // The tables' indexes may have taken hours, in which the operator can have created objects.
+            *owners = Box::pin(self.review_owners(runner, session)).await?;
+            let others = &source.others;
+            let planned = self.follow_objects(runner, session, objects, others, owners, stage);
+            script = Box::pin(planned).await?;
             script.omissions.extend(outcome.omissions);
             if is_cutover {
                 script.after.append(&mut script.at_cutover);
@@ -642,8 +604,7 @@ impl Copier {
         }
 
         runner.create_all(std::mem::take(&mut script.after)).await?;
-        Box::pin(self.forget_rejected(runner, session)).await?;
-        self.refresh_views(runner, is_cutover).await?;
+        self.refresh_views(runner, owners, is_cutover).await?;
         if self.is_handing_over {
             Box::pin(trial::try_postponed(runner, &script.at_cutover)).await?;
         }
@@ -652,13 +613,18 @@ impl Copier {
 
     /// Refreshes the materialized views that were created from `pg_dump` output. Populated ones are
     /// skipped until the cut-over.
-    async fn refresh_views(&self, runner: &mut DdlRunner<'_>, refreshes_all: bool) -> Result<()> {
+    async fn refresh_views(
+        &self,
+        runner: &mut DdlRunner<'_>,
+        owners: &DefinitionOwners,
+        refreshes_all: bool,
+    ) -> Result<()> {
         let ending = if refreshes_all && self.is_handing_over { " WITH NO DATA" } else { "" };
         let views: Vec<_> = self
             .dumped()
             .into_iter()
             .flatten()
-            .filter(|entry| entry.kind == "MATERIALIZED VIEW")
+            .filter(|entry| entry.kind == "MATERIALIZED VIEW" && !owners.keeps_namesake(entry))
             .collect();
         if views.is_empty() {
             return Ok(());
@@ -677,24 +643,4 @@ impl Copier {
         };
         runner.create_all(views.iter().filter_map(refresh).collect()).await
     }
-}
-
-/// Begins the ledger of a pipeline whose release recorded only the names of the `dumped` objects.
-async fn adopt_dumped(runner: &mut DdlRunner<'_>, dumped: &BTreeSet<String>) -> Result<()> {
-    if dumped.is_empty() {
-        return Ok(());
-    }
-
-    let mut ledger = runner.store().ledger().await?;
-    if ledger.copies_all || ledger.has_ids() {
-        return Ok(());
-    }
-
-    let rows = runner.target.query(NEWER_OBJECTS).await?;
-    for [key, id] in rows.into_iter().flat_map(<[String; 2]>::try_from) {
-        if dumped.contains(&key) {
-            ledger.add_id(id);
-        }
-    }
-    runner.store().set_ledger(&ledger).await
 }

@@ -72,20 +72,19 @@ impl DumpEntry {
         )
     }
 
-    /// Returns true for an object that can prevent a change of a column which it uses.
-    pub(super) fn can_block_changes(&self) -> bool {
-        matches!(self.kind.as_str(), "VIEW" | "MATERIALIZED VIEW" | "TRIGGER" | "POLICY")
+    /// Returns true for an object whose owner `store::ownership` records.
+    pub(super) fn has_fingerprint(&self) -> bool {
+        self.replaced_key().is_some() || matches!(self.kind.as_str(), "TRIGGER" | "RULE" | "POLICY")
     }
 
-    /// Returns `SCHEMA.NAME` of a view, or `SCHEMA.NAME(ARGUMENT TYPES)` of a routine.
-    pub(super) fn replaceable_name(&self) -> Option<String> {
-        let name = match self.kind.as_str() {
-            "FUNCTION" | "PROCEDURE" | "VIEW" => &self.name,
+    /// Returns the key of the view or routine that the copier would replace or refresh for this entry.
+    pub(super) fn replaced_key(&self) -> Option<String> {
+        match self.kind.as_str() {
+            "FUNCTION" | "PROCEDURE" | "VIEW" | "MATERIALIZED VIEW" => Some(self.key()),
             // `pg_dump` can split a view's query off, as an entry that replaces the view.
-            "RULE" => self.name.strip_suffix(" _RETURN")?,
-            _ => return None,
-        };
-        Some(format!("{}.{name}", self.schema))
+            "RULE" => Some(format!("VIEW {}.{}", self.schema, self.name.strip_suffix(" _RETURN")?)),
+            _ => None,
+        }
     }
 
     /// Returns an `Omission` which reports that this object was not created, because the target

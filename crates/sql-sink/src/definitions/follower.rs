@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use highwater_connector::remedy::Action;
 use highwater_connector::{ConnectorError, Dialect, Retry, SinkContext, schema_topic};
+use highwater_database::ReadOnlySession;
 use highwater_database::internal::SessionKeeper;
 
 use super::changes::{CreatedEffect, CreatedObjects};
@@ -589,6 +590,7 @@ impl Follower {
 
         self.applied = None;
         let mut session = read_only(&settings.current_address().await, "target").await?;
+        Box::pin(review_once(runner, &mut session)).await?;
         let is_settled = occasion == CheckOccasion::Periodic;
         partitions::extend_prepared(runner, &mut session, &source, &prepared, is_settled).await?;
         let outcome = reconcile(runner, &mut session, &source, &mut managed, scope).await?;
@@ -605,6 +607,18 @@ impl Follower {
         }
         Ok(())
     }
+}
+
+/// Gives the definitions of an earlier release their fingerprints, while they still equal the source's.
+async fn review_once(runner: &mut DdlRunner<'_>, target: &mut ReadOnlySession) -> Result<()> {
+    let settings = runner.settings;
+    if shared_engine(settings).is_some()
+        && runner.store().needs_first_review().await?
+        && let Some(address) = &settings.current_source().await
+    {
+        runner.store().review(&mut read_only(address, "source").await?, target).await?;
+    }
+    Ok(())
 }
 
 /// Returns true if the target gets the foreign keys of a source of another engine.

@@ -4,18 +4,14 @@
 //! The source accepted the same row or schema change, so the blocking object is removed. A later
 //! comparison of the catalogs recreates the object if the source still has it.
 //!
-//! An object is *own* if Highwater created it. Three records in the target tell that:
+//! An object is *own* if Highwater created it, and nobody has replaced it. Two records tell that:
 //!
 //! - [`CreatedObjects`] lists the indexes and constraints of one *managed* table, which is a table that
 //!   Highwater created. Its keys have the form `KIND NAME`.
-//! - `dumped` lists the objects that were created from `pg_dump` output, as `KIND SCHEMA.NAME`.
-//! - The *ledger* lists the other objects by an id, which in PostgreSQL survives a rename. Its *claims*
-//!   are the objects that are about to be created.
+//! - The *ledger* lists the other objects. Its *claims* are the objects that are about to be created.
 //!
 //! A MySQL column is *narrowed* if Highwater gave it a smaller type so that a foreign key can use it, such
 //! as `varchar` for `longtext`.
-
-use std::collections::BTreeSet;
 
 use highwater_connector::Retry;
 
@@ -75,17 +71,19 @@ fn foreign_key_id(name: &str) -> String {
 fn is_own_foreign_key(
     catalog: &DefinitionCatalog,
     managed: &[ManagedTable],
-    child: &TableName,
+    child: &DefinedTable,
     name: &str,
 ) -> bool {
-    let id = foreign_key_id(name);
-    let mut owners = managed.iter().filter(|table| table.created.objects.contains_key(&id));
+    let Some(key) = child.object(&foreign_key_id(name)) else { return false };
+    let mut owners = managed.iter().filter(|table| table.created.owns(child, key));
     owners.any(|table| {
         let owner = catalog.full_name(&table.name);
         match catalog.engine {
-            Engine::Postgres => owner == *child,
+            Engine::Postgres => owner == child.name,
             // With `lower_case_table_names`, the catalog has the name in another case.
-            Engine::MySql => owner.to_string().to_lowercase() == child.to_string().to_lowercase(),
+            Engine::MySql => {
+                owner.to_string().to_lowercase() == child.name.to_string().to_lowercase()
+            }
         }
     })
 }
@@ -127,7 +125,7 @@ impl<'a> Obstacles<'a> {
     }
 
     fn own_objects(&self) -> impl Iterator<Item = &IndexOrConstraint> {
-        self.table.objects.iter().filter(|object| self.created.objects.contains_key(&object.key()))
+        self.table.objects.iter().filter(|object| self.created.owns(&self.table, object))
     }
 
     /// Returns true if the target column `name` is a generated column that Highwater defined.
@@ -279,7 +277,7 @@ impl<'a> Obstacles<'a> {
                 && object.columns.contains(&original.name)
         });
         let (own_indexes, other_indexes): (Vec<_>, Vec<_>) = indexes.partition(|index| {
-            self.created.objects.contains_key(&index.key())
+            self.created.owns(table, index)
                 || index.kind == ObjectKind::Index
                     && self.created.objects.contains_key(&foreign_key_id(&index.name))
         });
@@ -332,7 +330,8 @@ impl<'a> Obstacles<'a> {
             .chain(generated.iter().map(|column| column.name.as_str()))
             .collect();
 
-        let mut found = dependents(&mut self.store, &self.table, Some(&names)).await?;
+        let mut found =
+            dependents(&mut self.store, self.catalog.engine, &self.table, Some(&names)).await?;
         // Records deliver MySQL's generated values, so that those columns can stay.
         found.extend(statements(generated.iter().map(|column| match self.catalog.engine {
             Engine::Postgres => self.editor().drop_column(column),
@@ -390,7 +389,7 @@ impl<'a> Obstacles<'a> {
 
     /// Returns the statements that remove the views and foreign keys that refer to the table.
     pub(crate) async fn of_removal(&mut self) -> Result<Vec<String>> {
-        let views = dependents(&mut self.store, &self.table, None).await?;
+        let views = dependents(&mut self.store, self.catalog.engine, &self.table, None).await?;
         Ok([views, self.incoming_key_removals().await?].concat())
     }
 
@@ -444,10 +443,20 @@ impl<'a> Obstacles<'a> {
 
         let rows = self.store.target.query(&sql).await?;
         let managed = self.store.managed().await?;
+        let rows: Vec<_> = rows.into_iter().flat_map(<[String; 4]>::try_from).collect();
+        let child_of = |[schema, table, ..]: &[String; 4]| TableName {
+            schema: Some(schema.clone()),
+            table: table.clone(),
+        };
+        let mut reader = CatalogSession::Own(self.store.target, engine);
+        let children = reader.tables(&rows.iter().map(child_of).collect()).await?;
+
         let mut removals = Vec::new();
-        for [schema, table, key, removal] in rows.into_iter().flat_map(<[String; 4]>::try_from) {
-            let child = TableName { schema: Some(schema), table };
-            if is_own_foreign_key(&self.catalog, &managed, &child, &key) {
+        for row in rows {
+            let child = child_of(&row);
+            let [.., key, removal] = row;
+            let Some(child) = children.iter().find(|it| it.name == child) else { continue };
+            if is_own_foreign_key(&self.catalog, &managed, child, &key) {
                 removals.push(removal);
             }
         }
@@ -458,18 +467,18 @@ impl<'a> Obstacles<'a> {
 /// Returns the statements that drop the views, triggers and policies which depend on the given
 /// `columns` of a table. If `columns` is `None`, any dependency on the table counts.
 ///
-/// Only objects that Highwater created from `pg_dump` output are dropped.
+/// Only own objects are dropped. In MySQL, no such object blocks a change.
 pub(super) async fn dependents(
     store: &mut CreationStore<'_>,
+    engine: Engine,
     table: &DefinedTable,
     columns: Option<&[&str]>,
 ) -> Result<Vec<String>> {
-    let dumped = store.pipeline().await?.dumped;
-    if dumped.is_empty() || columns.is_some_and(<[&str]>::is_empty) {
+    if engine == Engine::MySql || columns.is_some_and(<[&str]>::is_empty) {
         return Ok(Vec::new());
     }
 
-    let all = all_dependents(store, &dumped, &table.name, columns).await?;
+    let all = all_dependents(store, &table.name, columns).await?;
     Ok(all.into_iter().filter(|it| it.is_own).map(|it| format!("DROP {}", it.name)).collect())
 }
 
@@ -481,8 +490,7 @@ impl CreationStore<'_> {
         table: &TableName,
         column: &str,
     ) -> Result<Vec<String>> {
-        let dumped = self.pipeline().await?.dumped;
-        let all = all_dependents(self, &dumped, table, Some(&[column])).await?;
+        let all = all_dependents(self, table, Some(&[column])).await?;
         Ok(all.into_iter().filter(|it| !it.is_own).map(|it| it.name).collect())
     }
 }
@@ -496,10 +504,8 @@ struct Dependent {
 }
 
 /// Lists the objects that depend on a table's `columns`, in an order in which they can be dropped.
-/// `dumped` names the objects that Highwater has created from `pg_dump` output.
 async fn all_dependents(
     store: &mut CreationStore<'_>,
-    dumped: &BTreeSet<String>,
     table: &TableName,
     columns: Option<&[&str]>,
 ) -> Result<Vec<Dependent>> {
@@ -510,8 +516,7 @@ async fn all_dependents(
     });
 
     // `direct` has the direct dependents, and `views` follows views of views. Each row has the object's
-    // key in `dumped` (`VIEW public.totals`), its id in the ledger (`view CATALOG_OID:OID `, then the name
-    // of a trigger or policy) and its name for DROP. The outermost views come first.
+    // address (`CATALOG:OID`) and its name for DROP. The outermost views come first.
     let sql = format!(
         "WITH RECURSIVE direct AS (SELECT classid, objid FROM pg_depend WHERE refobjid = {oid} {columns}),
         views(oid, depth) AS (
@@ -527,20 +532,18 @@ async fn all_dependents(
             FROM direct JOIN pg_trigger t ON classid = t.tableoid AND objid = t.oid
             UNION SELECT 'POLICY', polrelid, polname, 0, classid || ':' || objid
             FROM direct JOIN pg_policy p ON classid = p.tableoid AND objid = p.oid)
-        SELECT concat(kind, ' ', nspname, '.', relname, ' ' || name), concat(lower(kind), ' ', address, ' ', name),
-            concat(kind, ' ', quote_ident(name) || ' ON ', relation::regclass)
-        FROM found JOIN pg_class c ON c.oid = relation JOIN pg_namespace n ON n.oid = relnamespace ORDER BY depth DESC"
+        SELECT address, concat(kind, ' ', quote_ident(name) || ' ON ', relation::regclass)
+        FROM found ORDER BY depth DESC"
     );
 
-    // Only the ledger recognizes a trigger or a policy after its table has been renamed.
-    let ledger = store.ledger().await?;
-    let mut found = Vec::new();
-    for row in store.target.query(&sql).await? {
-        let Ok([key, id, name]) = <[String; 3]>::try_from(row) else { continue };
-        let is_own = !dumped.is_empty() && (dumped.contains(&key) || ledger.has_id(&id));
-        found.push(Dependent { name, is_own });
+    let rows = store.target.query(&sql).await?;
+    if rows.is_empty() {
+        return Ok(Vec::new());
     }
-    Ok(found)
+
+    let own = store.own_addresses().await?;
+    let rows = rows.into_iter().flat_map(<[String; 2]>::try_from);
+    Ok(rows.map(|[address, name]| Dependent { name, is_own: own.contains(&address) }).collect())
 }
 
 #[cfg(test)]
@@ -575,7 +578,15 @@ mod tests {
             (table("public", "notes"), "buyer", false),
             (table("reports", "orders"), "buyer", false),
         ] {
-            assert_eq!(is_own_foreign_key(&catalog, &managed, &child, key), expected, "{child}");
+            let object = IndexOrConstraint {
+                kind: ObjectKind::ForeignKey,
+                name: key.to_owned(),
+                ..IndexOrConstraint::default()
+            };
+            let child =
+                DefinedTable { name: child, objects: vec![object], ..DefinedTable::default() };
+            let is_own = is_own_foreign_key(&catalog, &managed, &child, key);
+            assert_eq!(is_own, expected, "{}", child.name);
         }
     }
 

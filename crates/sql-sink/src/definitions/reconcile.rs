@@ -6,9 +6,11 @@ use std::collections::BTreeMap;
 use highwater_database::ReadOnlySession;
 use highwater_database::conversion::ZeroDates;
 
-use super::changes::{DdlChange, DefinitionComparison, TableEditor};
+use super::changes::{CreatedObjects, DdlChange, DefinitionComparison, TableEditor};
 use super::links::{KeyLinks, align};
-use super::model::{DefinedColumn, DefinedTable, DefinitionCatalog, ObjectKind, Omission, Reason};
+use super::model::{
+    DefinedColumn, DefinedTable, DefinitionCatalog, ObjectKind, Omission, Prerequisite, Reason,
+};
 use super::objects::SharedNames;
 use super::partitions::PartitionChanges;
 use super::prerequisites::{SchemaRelocation, claims, creations, new_labels};
@@ -45,6 +47,8 @@ enum ReconcileStep {
     Columns,
     Indexes,
     ForeignKeys,
+    /// Only records how the target prints the new foreign keys.
+    Record,
 }
 
 /// The result of applying the source's definitions to the target tables.
@@ -202,7 +206,9 @@ pub(super) async fn needs_loosening(
                 created: &managed.created,
                 delivered: &managed.delivered,
             };
-            comparison.claimed() != managed.created
+            let printed = managed.created.printed.clone();
+            let claimed = CreatedObjects { printed, ..comparison.claimed() };
+            claimed != managed.created
                 || !comparison.loosening().is_empty()
                 || PartitionChanges::new(source, actual, &managed.created.partitions)
                     .lacks_partitions()
@@ -242,6 +248,7 @@ pub(super) async fn reconcile(
         ReconcileStep::Columns,
         ReconcileStep::Indexes,
         ReconcileStep::ForeignKeys,
+        ReconcileStep::Record,
     ];
     for step in steps.into_iter().filter(|step| scope.tightens || *step == ReconcileStep::Loosen) {
         // The target's catalog is read again only if a statement has succeeded since the last read.
@@ -257,12 +264,7 @@ pub(super) async fn reconcile(
                 .relocation
                 .needed(&subjects.iter().map(|subject| &subject.wanted).collect::<Vec<_>>());
             outcome.prerequisites = needed.iter().flat_map(|own| own.references.clone()).collect();
-            runner.store().claim(claims(&target, &needed)).await?;
-            runner
-                .create_all(
-                    [new_labels(&target, &needed), creations(&target, &needed, &[])].concat(),
-                )
-                .await?;
+            create_prerequisites(runner, session, &target, &needed).await?;
         }
 
         for group in subjects.chunks_mut(DDL_GROUP_SIZE) {
@@ -278,6 +280,27 @@ pub(super) async fn reconcile(
         }
     }
     Ok(outcome)
+}
+
+/// Creates the `needed` types and functions that the target lacks, and records them as Highwater's.
+async fn create_prerequisites(
+    runner: &mut DdlRunner<'_>,
+    session: &mut ReadOnlySession,
+    target: &DefinitionCatalog,
+    needed: &[&Prerequisite],
+) -> Result<()> {
+    let keys = claims(target, needed);
+    let has_claims = !keys.is_empty();
+    runner.store().claim(keys).await?;
+    runner
+        .create_all([new_labels(target, needed), creations(target, needed, &[])].concat())
+        .await?;
+
+    // The copier settles its claims at its end, together with what it has announced.
+    if has_claims && runner.store().ledger().await?.announced.is_empty() {
+        runner.store().settle(session).await?;
+    }
+    Ok(())
 }
 
 /// Runs one step for several tables, and keeps their records of created objects current.
@@ -303,7 +326,7 @@ async fn apply_step(
             changes.chunk_by(|a, b| !a.start.is_empty() && a.start == b.start).collect();
         // A removal can depend on another table's, and any but a new object on its own table's.
         let is_independent = match step {
-            ReconcileStep::Loosen => false,
+            ReconcileStep::Loosen | ReconcileStep::Record => false,
             ReconcileStep::Key | ReconcileStep::Columns => groups.len() == 1,
             ReconcileStep::Indexes | ReconcileStep::ForeignKeys => true,
         };
@@ -420,6 +443,7 @@ async fn plan_step(
                 Vec::new()
             }
         }
+        ReconcileStep::Record => Vec::new(),
     };
 
     // The sink relaxes only a table with a stored record, and a new column type leaves that unchanged.
@@ -491,7 +515,9 @@ async fn apply_group<'a>(
         if let Some(column) = change.column.as_deref()
             && is_blocked
         {
-            let drops = obstacles::dependents(&mut runner.store(), table, Some(&[column])).await?;
+            let engine = runner.settings.engine();
+            let drops =
+                obstacles::dependents(&mut runner.store(), engine, table, Some(&[column])).await?;
             if !drops.is_empty() {
                 error = runner.attempt(&format!("{}; {sql}", drops.join("; ")), None).await?;
             }

@@ -2,12 +2,14 @@
 //! table `highwater_tables`.
 
 mod exposure;
+mod ownership;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_connector::Generation;
 use serde::{Deserialize, Serialize};
 
+pub(super) use self::ownership::{DefinitionOwners, mysql_key};
 use super::changes::CreatedObjects;
 use super::differences::DefinitionLedger;
 use crate::error::Result;
@@ -27,13 +29,9 @@ pub(super) struct SchemaCopyState {
     /// Whether all source columns are replicated, because `highwater replicate` found no rule that
     /// excludes or masks one.
     pub(super) has_all_columns: bool,
-    /// The objects that Highwater created from `pg_dump` output, each as `KIND SCHEMA.NAME`.
+    /// The views, triggers and policies that releases up to 0.6.0 meant to create, each as
+    /// `KIND SCHEMA.NAME`.
     pub(super) dumped: BTreeSet<String>,
-    /// The routines and views that already existed in the target, with a definition that differs
-    /// from the one in `pg_dump`. Highwater never replaces them.
-    ///
-    /// The names are those of `DumpEntry::replaceable_name`.
-    pub(super) preexisting: Option<BTreeSet<String>>,
     /// Whether a rehearsal or a cut-over has given the tables their full schema. A sink of a lower level
     /// then keeps it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]

@@ -28,6 +28,8 @@ impl Copier {
         if let Some(mut pass) = self.begin_pass(&mut runner, Stage::CaughtUp).await? {
             pass.adopt_shared();
             pass.end(&mut runner).await?;
+            let mut session = read_only(&self.settings.address, "target").await?;
+            runner.store().record_adopted(&mut session).await?;
         }
 
         runner.unlock().await?;

@@ -8,23 +8,16 @@
 //! value*, one that the rules keep out of the copy. The *users* of an object, whose definitions name it, are
 //! left out or postponed with it. A set of objects is a set of positions in their list.
 //!
-//! A view is *adapted* if its query is rewritten for the copy's names. The target records what Highwater
-//! may replace or drop:
-//!
-//! - A *managed* table is one that Highwater created.
-//! - `preexisting` lists the views and routines that the target had before, with another definition. They
-//!   are the user's.
-//! - The *ledger* lists the MySQL views and routines that Highwater created, each by its [`ledger_id`].
-//!   `shaped_views` keeps the record for PostgreSQL.
+//! A view is *adapted* if its query is rewritten for the copy's names. A *managed* table is one that
+//! Highwater created. [`DefinitionOwners`] tells which other objects it may replace or drop.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_database::ReadOnlySession;
 
-use super::shaped_views::{self, ShapedViews};
+use super::shaped_views::ShapedViews;
 use super::{Copier, Stage};
 use crate::definitions::changes::DdlChange;
-use crate::definitions::differences::DefinitionLedger;
 use crate::definitions::dump::{self, DumpEntry, DumpPhase};
 use crate::definitions::foreign::DefinitionConverter;
 use crate::definitions::model::{DefinedTable, DefinitionCatalog, Omission, OtherObject, Reason};
@@ -34,7 +27,7 @@ use crate::definitions::runner::DdlRunner;
 use crate::definitions::script::{Script, is_portable_partitioning};
 use crate::definitions::shaped::comments;
 use crate::definitions::shaped::gaps::{Candidate, CopyGaps, with_users};
-use crate::definitions::store::ManagedTable;
+use crate::definitions::store::{DefinitionOwners, ManagedTable, mysql_key};
 use crate::definitions::text::mentions;
 use crate::definitions::wanted::TableTranslator;
 use crate::definitions::{read_only, target_catalog};
@@ -44,9 +37,6 @@ use crate::shared::sql::SinkDialect as _;
 use crate::shared::types::Engine;
 
 const MATERIALIZED_VIEW: &str = "MATERIALIZED VIEW";
-
-/// The start of each [`ledger_id`].
-const LEDGER_PREFIX: &str = "shaped ";
 
 /// The kinds of dumped object that come with the tables, or that a shaped copy never gets. A comment
 /// can quote any value.
@@ -235,11 +225,6 @@ fn mysql_candidate(object: &OtherObject) -> Candidate {
     }
 }
 
-/// Returns the name of a MySQL view or routine in the ledger, which lists what Highwater has copied.
-fn ledger_id(kind: &str, name: &str) -> String {
-    format!("{LEDGER_PREFIX}{kind} {name}")
-}
-
 /// Returns true if a copy gets the values of each column by which its source `table` is partitioned.
 /// Otherwise the bounds could show them.
 fn has_partition_keys(copy: &ManagedTable, table: &DefinedTable) -> bool {
@@ -327,17 +312,18 @@ impl Copier {
         let others = self.source(&[]).await?.others;
         // The copies may not exist yet, so the source's tables stand for them.
         let copies = self.original_tables().await?;
-        Ok(self.plan_objects(objects, &copies, &others, &BTreeSet::new()).await?.omissions)
+        let owners = DefinitionOwners::default();
+        Ok(self.plan_objects(objects, &copies, &others, &owners).await?.omissions)
     }
 
-    /// Plans the objects of a copy whose tables are `copies`. MySQL's are the `others`. The objects that
-    /// are `preexisting` in the target are not replaced.
+    /// Plans the objects of a copy whose tables are `copies`. MySQL's are the `others`. The operator's
+    /// objects are not replaced.
     pub(super) async fn plan_objects(
         &self,
         objects: &ShapedObjects,
         copies: &DefinitionCatalog,
         others: &[OtherObject],
-        preexisting: &BTreeSet<String>,
+        owners: &DefinitionOwners,
     ) -> Result<Script> {
         let source = self.original_tables().await?;
         let gaps = CopyGaps::new([&source, copies], &self.settings.selection, &objects.unselected);
@@ -364,7 +350,7 @@ impl Copier {
             [(while_running, &mut script.after), (at_cutover, &mut script.at_cutover)]
         {
             for entry in entries {
-                if entry.replaceable_name().is_some_and(|name| preexisting.contains(&name)) {
+                if owners.keeps_namesake(entry) {
                     script.omissions.push(entry.kept_in_target());
                 } else {
                     let statements = entry.create_or_update().into_iter();
@@ -430,6 +416,7 @@ impl Copier {
         session: &mut ReadOnlySession,
         objects: &ShapedObjects,
         others: &[OtherObject],
+        owners: &DefinitionOwners,
         stage: Stage,
     ) -> Result<Script> {
         let mut copies = self.namesakes(session).await?;
@@ -442,48 +429,26 @@ impl Copier {
             }
         }
 
-        let state = runner.store().pipeline().await?;
-        let mut preexisting = state.preexisting.clone().unwrap_or_default();
+        let script = self.plan_objects(objects, &copies, others, owners).await?;
         if copies.engine == Engine::MySql {
-            let script = self.plan_objects(objects, &copies, others, &preexisting).await?;
-            drop_outdated_objects(runner, session, &script).await?;
+            let present = CatalogSession::Separate(session).others().await?;
+            runner.create_all(drops_of_outdated(&script, &present, owners)).await?;
+            let due = script.after.iter().map(|it| mysql_key(&it.kind, &it.name)).collect();
+            runner.store().announce(owners, due).await?;
             return Ok(script);
         }
 
-        let views = ShapedViews::read(session, &mut self.source_session().await?, &state).await?;
-        preexisting.extend(views.operator_view_names());
-        let script = self.plan_objects(objects, &copies, others, &preexisting).await?;
-
+        let views = ShapedViews::read(session, &mut self.source_session().await?, owners).await?;
         let planned = entries_of(objects, script.after.iter().chain(&script.at_cutover));
         runner.create_all(views.drops_of_outdated(&planned)).await?;
 
-        // The caller creates these afterwards. Recording them first keeps them Highwater's in a crash.
         let due = match stage {
             Stage::Cutover => planned,
             Stage::CaughtUp => entries_of(objects, script.after.iter()),
         };
-        shaped_views::forget_absent_and_record(runner, session, views.keys_to_record(&due)).await?;
+        let due = due.into_iter().filter(|entry| entry.has_fingerprint()).map(DumpEntry::key);
+        runner.store().announce(owners, due.collect()).await?;
         Ok(script)
-    }
-
-    /// Forgets the objects that were recorded before their creation, which the target then rejected.
-    /// Otherwise the next pass would drop the operator's replacement as an outdated copy.
-    pub(super) async fn forget_rejected(
-        &self,
-        runner: &mut DdlRunner<'_>,
-        session: &mut ReadOnlySession,
-    ) -> Result<()> {
-        if self.shaped_objects.is_none() || runner.rejected.is_empty() {
-            return Ok(());
-        }
-        if self.settings.engine() == Engine::Postgres {
-            return shaped_views::forget_absent_and_record(runner, session, Vec::new()).await;
-        }
-
-        let present = CatalogSession::Separate(session).others().await?;
-        let mut ledger = runner.store().ledger().await?;
-        forget_dropped(&mut ledger, &Script::default(), &present);
-        runner.store().set_ledger(&ledger).await
     }
 }
 
@@ -496,72 +461,23 @@ fn entries_of<'a>(
     objects.entries.iter().filter(|entry| names.contains(&entry.change().name)).collect()
 }
 
-/// Drops the copied MySQL views and routines that differ from the `script`'s, and records as copied
-/// those that the target lacks.
-async fn drop_outdated_objects(
-    runner: &mut DdlRunner<'_>,
-    session: &mut ReadOnlySession,
+/// Returns the statements that drop the copied MySQL views and routines which differ from the `script`'s.
+fn drops_of_outdated(
     script: &Script,
-) -> Result<()> {
-    // This starts with all planned definitions, and loses those whose objects the target has.
-    let mut missing: BTreeMap<_, _> =
-        script.after.iter().map(|it| (ledger_id(&it.kind, &it.name), it.sql())).collect();
-    let mut ledger = runner.store().ledger().await?;
+    present: &[OtherObject],
+    owners: &DefinitionOwners,
+) -> Vec<DdlChange> {
+    let planned: BTreeMap<_, _> =
+        script.after.iter().map(|it| (mysql_key(&it.kind, &it.name), it.sql())).collect();
 
-    let mut present = CatalogSession::Separate(session).others().await?;
     let mut drops = Vec::new();
-    for OtherObject { kind, name, definition, .. } in &present {
-        let id = ledger_id(kind, name);
-        let is_outdated = missing.remove(&id).as_ref() != Some(definition);
-        // A dropped sequence would lose its value.
-        if is_outdated && ledger.has_id(&id) && kind != "sequence" {
+    for OtherObject { kind, name, definition, table, .. } in present {
+        let key = mysql_key(kind, name);
+        // A trigger is created only after the sink has stopped.
+        if table.is_none() && owners.owns(&key) && planned.get(&key) != Some(definition) {
             let sql = format!("DROP {kind} IF EXISTS {}", Engine::MySql.quoted(name));
             drops.push(DdlChange::new(&format!("removal of {kind}"), name, sql));
         }
     }
-
-    if !drops.is_empty() {
-        runner.create_all(drops).await?;
-        // An object whose drop was rejected must stay in the ledger.
-        present = CatalogSession::Separate(session).others().await?;
-    }
-    forget_dropped(&mut ledger, script, &present);
-
-    // The caller creates these afterwards. Recording them first keeps them Highwater's in a crash.
-    for id in missing.into_keys() {
-        ledger.add_id(id);
-    }
-    runner.store().set_ledger(&ledger).await
-}
-
-/// Forgets the MySQL objects that are neither planned nor `present` in the target, so that the
-/// operator may create others with their names.
-fn forget_dropped(ledger: &mut DefinitionLedger, script: &Script, present: &[OtherObject]) {
-    let mut kept: BTreeSet<_> = present.iter().map(|it| ledger_id(&it.kind, &it.name)).collect();
-    kept.extend(script.after.iter().map(|it| ledger_id(&it.kind, &it.name)));
-    ledger.retain_ids(|id| !id.starts_with(LEDGER_PREFIX) || kept.contains(id));
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_dropped_mysql_view_frees_its_name_unless_it_is_created_again() {
-        let ids = ["shaped view gone", "shaped view changed", "shaped view stuck", "another id"];
-        let mut ledger = DefinitionLedger::default();
-        for id in ids {
-            ledger.add_id(id.to_owned());
-        }
-        let after = vec![DdlChange::new("view", "changed", String::new())];
-        let stuck =
-            OtherObject { kind: "view".into(), name: "stuck".into(), ..OtherObject::default() };
-
-        forget_dropped(&mut ledger, &Script { after, ..Script::default() }, &[stuck]);
-        assert_eq!(ids.map(|id| ledger.has_id(id)), [false, true, true, true]);
-
-        // After the pass, no creation is pending, so a view that the target has rejected is forgotten.
-        forget_dropped(&mut ledger, &Script::default(), &[]);
-        assert_eq!(ids.map(|id| ledger.has_id(id)), [false, false, false, true]);
-    }
+    drops
 }

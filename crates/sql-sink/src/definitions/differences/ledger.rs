@@ -21,6 +21,13 @@ pub(in crate::definitions) struct DefinitionLedger {
     /// The keys of the items that are about to be created. They are stored first, because after a
     /// crash the items would otherwise look like somebody else's.
     pub(in crate::definitions) claims: BTreeSet<String>,
+    /// The fingerprints of Highwater's views, routines, triggers, rules and policies. `None` until the
+    /// first review (see `store::ownership`).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::definitions) fingerprints: Option<BTreeSet<String>>,
+    /// The keys of those that are being written, and have no fingerprints yet.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(in crate::definitions) announced: BTreeSet<String>,
     /// For each item that the target prints differently although it was created from the source's
     /// text, a hash of both texts.
     spellings: BTreeMap<String, String>,
