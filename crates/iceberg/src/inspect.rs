@@ -148,8 +148,11 @@ impl Inspector {
 
     /// Returns true if the table with the name of a source table's copy is that copy.
     pub(crate) fn has_copy(&self, source: &str) -> Result<bool> {
-        let Some(table) = self.catalog.peek(&self.settings.table_name(source))? else {
-            return Ok(false);
+        let table = match self.catalog.peek(&self.settings.table_name(source)) {
+            Ok(Some(table)) => table,
+            // The sink cannot continue an invalid table, such as one of another catalog.
+            Ok(None) | Err(Error::Invalid(_)) => return Ok(false),
+            Err(error) => return Err(error.into()),
         };
         Ok(Origin::of(&table)?
             .is_some_and(|it| it.source == source && it.connector == self.settings.connector))

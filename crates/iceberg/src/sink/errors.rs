@@ -41,6 +41,13 @@ pub(super) fn bad_record(what: impl Into<String>) -> ConnectorError {
     ConnectorError { kind: ErrorKind::Data, ..stop(RECORD, what.into(), remedy) }
 }
 
+/// Returns the error for an existing table that is not the copy of `source`.
+pub(super) fn taken(table: &TableName, source: &str, reason: &str, remedy: &str) -> ConnectorError {
+    let what = format!("table {table} cannot be the copy of {source}, because {reason}");
+    let remedy = format!("{remedy}; or drop that table with all its rows, and run {RESTART}");
+    stop(TAKEN, what, remedy)
+}
+
 /// Returns the error for a table that a connector of the same name writes from cluster `other`.
 pub(super) fn other_cluster(table: &TableName, own: &str, other: &str) -> ConnectorError {
     let what = format!(

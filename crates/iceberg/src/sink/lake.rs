@@ -11,19 +11,20 @@ mod rounds;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use highwater_connector::Parent;
-use highwater_connector::remedy::{Action, RESTART};
+use highwater_connector::remedy::Action;
+use highwater_connector::{ConnectorError, Parent};
 use highwater_destination::internal::Rebuilds;
 
 use self::recovery::Stop;
 use super::checkpoint::{Checkpoint, Defect, Stored as _};
-use super::errors::{Result, TAKEN, other_cluster, stop};
+use super::errors::{Result, other_cluster, taken};
 use super::layout::Layout;
 use super::ledger::LedgerEntry;
 use super::mirror::Mirror;
 use super::state::StateTable;
 use super::status::Counts;
 use crate::catalog::{Catalog, LoadedTable};
+use crate::error::Error;
 use crate::settings::{NAMESPACE, SOURCE_SCHEMA, Settings, table_key};
 use crate::table::{ProgressHook, TableOptions, TableWriter, remove_unused_indexes};
 
@@ -115,7 +116,7 @@ impl Lake {
             return Ok(());
         }
 
-        let found = self.catalog.load(&self.settings.table_name(source))?;
+        let found = self.load(source)?;
         let is_new = found.is_none();
         let table = match (found, layout) {
             (None, Some(layout)) => Some(self.create(source, layout)?),
@@ -204,10 +205,24 @@ impl Lake {
         Ok(())
     }
 
+    /// Loads the table that has the name of a copy. One that is invalid, and that the sink has never
+    /// written, is somebody else's.
+    fn load(&self, source: &str) -> Result<Option<LoadedTable>> {
+        let was_written = self.state.ledger.tables.get(source).is_some_and(|it| it.commits > 0);
+        match self.catalog.load(&self.settings.table_name(source)) {
+            Err(Error::Invalid(reason)) if !was_written => Err(self.taken_error(source, &reason)),
+            loaded => Ok(loaded?),
+        }
+    }
+
     /// Drops a table whose rows are of no use.
     pub(super) fn discard(&mut self, source: &str) -> Result<()> {
         self.state.confirm(&*self.catalog, &self.settings)?;
-        self.catalog.drop_table(&self.settings.table_name(source))?;
+        // Somebody may have put another table in its place since it was opened.
+        if let Some(table) = self.catalog.peek(&self.settings.table_name(source))? {
+            self.own_checkpoint(source, &table)?;
+            self.catalog.drop_table(&table.name)?;
+        }
         self.mirrors.remove(source);
         Ok(())
     }
@@ -221,19 +236,17 @@ impl Lake {
                 format!("connector {} writes it", other.connector)
             }
             Some(other) if other.source != source && !self.shares_copy(&other.source, source) => {
-                let what = format!(
-                    "table {} cannot be the copy of {source}, because it is the copy of {}",
-                    table.name, other.source
-                );
-                let rename =
-                    Action::set(&table_key(source, "name"), format!("{}_2", table.name.name));
-                let remedy = format!(
-                    "give it another name: {rename}; or drop that table with all its rows, and run {RESTART}"
-                );
-                return Err(stop(TAKEN, what, remedy));
+                format!("it is the copy of {}", other.source)
             }
             Some(other) if other.is_history != self.settings.is_history => {
-                "it was created with another write.mode".to_owned()
+                let namespace = format!("{}_{SOURCE_SCHEMA}", self.settings.state_table().name);
+                let remedy = format!("use other namespaces: {}", Action::set(NAMESPACE, namespace));
+                return Err(taken(
+                    &table.name,
+                    source,
+                    "it was created with another write.mode",
+                    &remedy,
+                ));
             }
             Some(Checkpoint { cluster: Some(other), .. })
                 if !clusters.contains(&other)
@@ -244,15 +257,15 @@ impl Lake {
             }
             Some(own) => return Ok(Checkpoint { source: source.to_owned(), ..own }),
         };
-        let remedy = format!(
-            "use other namespaces: {}; or drop that table with all its rows, and run {RESTART}",
-            Action::set(NAMESPACE, format!("{}_{SOURCE_SCHEMA}", self.settings.state_table().name))
-        );
-        Err(stop(
-            TAKEN,
-            format!("table {} cannot be the copy of {source}, because {reason}", table.name),
-            remedy,
-        ))
+        Err(self.taken_error(source, &reason))
+    }
+
+    /// Returns the error for a table whose name is taken. Other namespaces would be no remedy, because they
+    /// leave the existing copies behind.
+    fn taken_error(&self, source: &str, reason: &str) -> ConnectorError {
+        let table = self.settings.table_name(source);
+        let rename = Action::set(&table_key(source, "name"), format!("{}_2", table.name));
+        taken(&table, source, reason, &format!("give it another name: {rename}"))
     }
 
     /// Records that the partitions of `root` have their own tables. Drops a table that was created

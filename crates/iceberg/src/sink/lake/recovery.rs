@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use highwater_connector::{ConnectorError, Retry, TableDescription};
 
 use super::Lake;
+use crate::catalog::TableName;
 use crate::error::UNAVAILABLE;
 use crate::format::now_ms;
 use crate::sink::checkpoint::{Defect, Stored as _};
@@ -211,6 +212,12 @@ impl Lake {
             && self.settings.target.free_bytes().is_some_and(|free| free < needed)
     }
 
+    /// Returns the name of the copy of `source`, unless the table of that name is somebody else's.
+    fn own_table_name(&self, source: &str) -> Option<TableName> {
+        let table = self.catalog.peek(&self.settings.table_name(source)).ok()??;
+        self.own_checkpoint(source, &table).is_ok().then_some(table.name)
+    }
+
     /// Frees space for the next task if a full disk has ended this one.
     pub(in crate::sink) fn reclaim(&mut self, error: &ConnectorError) {
         if !self.is_disk_full(error) {
@@ -221,7 +228,7 @@ impl Lake {
         self.mirrors.clear();
         let sources = self.state.ledger.tables.keys();
         // An expiry is a commit, for which the earlier metadata files make room.
-        let names = sources.clone().map(|source| self.settings.table_name(source));
+        let names = sources.clone().filter_map(|source| self.own_table_name(source));
         names.chain([self.settings.state_table()]).for_each(|name| drop(self.catalog.trim(&name)));
         let mut options = self.settings.table_options.clone();
         options.retention.default_age = Duration::ZERO;
