@@ -9,7 +9,7 @@ use crate::settings::keys::{DELIVERY, TRANSACTION_TIMEOUT};
 
 pub(crate) type Result<T, E = ConnectorError> = std::result::Result<T, E>;
 
-const TOPIC_REJECTED: &str = "KAFKA_SINK_TOPIC_REJECTED";
+pub(crate) const TOPIC_REJECTED: &str = "KAFKA_SINK_TOPIC_REJECTED";
 const KEPT: &str = "the committed records; the others wait in the trail";
 
 pub(crate) const CODES: ErrorCodes =

@@ -7,7 +7,7 @@
 //! - `encode`: trail records as Debezium's records or as plain rows.
 //! - `state`: the records of the state topic. `value_text` reads encoded values back.
 //! - `positions`: the offsets of tables that are behind the others. `missed`: the gaps in events.
-//! - `author`: the sink or program that wrote a record.
+//! - `author`: the sink or program that wrote a record. `occupancy`: whether a topic is somebody else's.
 //! - `cluster`: the requests to the target cluster, apart from writes.
 //! - `settings`: the configuration, the topic names and the operator's allow-lists.
 //!
@@ -26,6 +26,7 @@ mod encode;
 mod error;
 mod kind;
 mod missed;
+mod occupancy;
 mod positions;
 mod settings;
 mod sink;

@@ -134,6 +134,9 @@ pub(crate) struct TopicState {
     /// does not carry over to a recreated topic (R15).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_stale_adoption: bool,
+    /// Whether a compacted topic has yet to get its first row. Until then, another sink finds it empty too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_unused: bool,
     /// The offset in each partition at which the running snapshot began, if it may remove keys.
     pub(crate) snapshot_from: Option<Vec<i64>>,
     /// The reasons why the topic, replayed by key, may differ from its table.

@@ -26,7 +26,7 @@ class Subjects(BusTest):
         return len(subprocess.run(command, capture_output=True, timeout=120).stdout)
 
     def start(self, state_topic, records):
-        settings = {URL: self.registry.url, "kafka.state.topic": state_topic}
+        settings = {URL: self.registry.url, "kafka.state.topic": state_topic, "kafka.adopted.topics": "bus.orders"}
         self.write({"bus": self.destination(settings)}, tables=["orders"])
         self.apply("--yes")
         wait_until("the rows arrive", lambda: self.count() >= records, 60, 0.2, self.status)
@@ -36,6 +36,7 @@ class Subjects(BusTest):
         self.sql("ALTER TABLE orders ADD count int NOT NULL DEFAULT 5; INSERT INTO orders VALUES (2, 'new', 1)")
         self.verify()
         self.highwater("pipeline", "delete", "shop", "--yes")
+        self.bus.run("highwater topic delete bus.first --yes").check_returncode()
 
         # The catalog alone would give a required field, which no version has.
         self.registry.is_read_only = True

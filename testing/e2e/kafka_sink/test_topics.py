@@ -78,10 +78,8 @@ class Topics(BusTest):
         self.start_bus()
         self.bus.run("highwater topic create bus.orders cleanup.policy=compact").check_returncode()
         self.produce("orders", 9, "earlier")
-        self.assertIn("has other records", self.deliver())
-        self.reports("kafka.adopted.topics")
+        self.assertIn("kafka.adopted.topics", self.deliver(code=3))
         self.sql("TRUNCATE orders; INSERT INTO orders VALUES (2, 'new')")
-        self.has("orders", "1|old order", "2|new", "9|earlier")
 
         self.deliver({"kafka.adopted.topics": "bus.orders"})
         self.has("orders", "2|new")
@@ -93,7 +91,7 @@ class Topics(BusTest):
         self.produce("orders", 8, "later")
         self.highwater("connector", "resume", "shop-bus")
         self.reports("covered only the earlier topic")
-        self.has("orders", "2|new", "8|later")
+        self.has("orders", "8|later")
 
         self.deliver()
         self.reports("add the topic to kafka.adopted.topics")
@@ -117,17 +115,14 @@ class Topics(BusTest):
 
         settings = {"kafka.state.topic": "bus.second", "kafka.adopted.topics": "bus.orders"}
         self.write({"bus": self.destination(settings)}, **source)
-        self.apply("--yes")
-        self.assertIn("rows of another destination", self.verify())
-        self.reports("delete its state topic bus.highwater-state.shop-bus")
-        self.sql("TRUNCATE orders; INSERT INTO orders VALUES (8, 'b')", "other")
-        self.has("orders", "1|old order", "8|b")
+        self.assertIn("delete its state topic bus.highwater-state.shop-bus", self.apply("--yes", code=3))
+        self.has("orders", "1|old order")
 
         first.stop()
         self.bus.run("highwater topic delete bus.highwater-state.shop-bus --yes").check_returncode()
-        self.highwater("snapshot", "shop", "public.orders")
-        self.has("orders", "8|b")
-        self.assertNotIn("another destination", self.verify())
+        self.apply("--yes")
+        self.has("orders", "7|a")
+        self.verify()
 
     def test_the_guard_keeps_another_programs_rows_until_a_repair(self):
         self.start_bus()

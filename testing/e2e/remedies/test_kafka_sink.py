@@ -54,7 +54,11 @@ class Remedies(DestinationTest):
         for table in "a@b", "a#b":
             self.trail.describe(table, "*id integer")
             self.trail.insert(table, id=1)
-        self.recover("KAFKA_SINK_TOPIC_REJECTED", "exclude", patch={"table.exclude.list": "public.a#b"})
+        self.warns("table public.a#b is stopped by KAFKA_SINK_TOPIC_REJECTED")
+        self.flows()
+        self.restart({"table.exclude.list": "public.a#b"})
+        self.flows()
+        self.has_no_warning()
 
     def test_colliding_fields(self):
         self.start({"field.name.adjustment.mode": "avro"})

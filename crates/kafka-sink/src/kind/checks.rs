@@ -2,15 +2,19 @@
 
 use std::collections::HashMap;
 
+use highwater_connector::ConnectorError;
 use highwater_control::operator::Operator;
 use highwater_control::text::safe;
 use highwater_kafka::NewTopic;
 
+use crate::author::AuthorLookup;
 use crate::cluster::{
     MAX_MESSAGE_BYTES, RemoteTopic, TargetCluster, compaction_warning, max_record_bytes,
 };
 use crate::error::{Result, cluster_error, invalid_setting, unusable_topic};
-use crate::settings::keys::{ADOPTED_TOPICS, TOPIC_CONFIG_PREFIX};
+use crate::occupancy::{self, TopicConsent, reject_highwaters};
+use crate::settings::debezium::SIDE_TOPIC_SETTINGS;
+use crate::settings::keys::{ADOPTED_TOPICS, STATE_TOPIC, TOPIC_CONFIG_PREFIX};
 use crate::settings::route::target_of;
 use crate::settings::template::{RENAME_TABLE, collision_key};
 use crate::settings::{CLEANUP_POLICY, KafkaSinkSettings};
@@ -61,6 +65,7 @@ impl<'a> ClusterCheck<'a> {
         // The permission for the transactional id can only be tested by using it, which would fence a
         // running sink. So only a new sink is tested.
         if is_new && state.checkpoint.is_none() {
+            reject_highwaters(&self.cluster, &state_topic.name, STATE_TOPIC).await?;
             TargetCluster::open_writer(self.settings, &state_topic.name).await?;
         }
 
@@ -68,7 +73,7 @@ impl<'a> ClusterCheck<'a> {
 
         let mut limits = Vec::new();
         for (table, name) in tables.iter().zip(&topics) {
-            limits.push((self.check_topic(table, name, &state).await?, name));
+            limits.push((self.check_topic(table, name, &state, is_new).await?, name));
         }
         if let Some((limit, topic)) = limits.into_iter().min() {
             self.report_limit(limit, target_of(topic));
@@ -100,7 +105,7 @@ impl<'a> ClusterCheck<'a> {
     /// `topics` of the tables.
     async fn check_side_topics(&self, topics: &[String]) -> Result<()> {
         let side_topics = self.settings.side_topics(self.trail).map_err(invalid_setting)?;
-        let remedy = "set topic.transaction or topic.heartbeat.name";
+        let remedy = &format!("set {SIDE_TOPIC_SETTINGS}");
         if let (Some((heartbeat, _)), Some(transaction)) =
             (&side_topics.heartbeat, &side_topics.transaction)
             && collision_key(heartbeat) == collision_key(transaction)
@@ -114,6 +119,7 @@ impl<'a> ClusterCheck<'a> {
                 let what = format!("topic {name} collides with the topic of a table");
                 return Err(unusable_topic(what, remedy));
             }
+            reject_highwaters(&self.cluster, name, SIDE_TOPIC_SETTINGS).await?;
             let wanted = self.settings.table_topic(name, false);
             if self.existing_topic(&wanted).await?.is_none() {
                 self.validate_creation(&wanted).await?;
@@ -160,6 +166,7 @@ impl<'a> ClusterCheck<'a> {
         table: &PlannedTable,
         name: &str,
         state: &SinkState,
+        is_new_sink: bool,
     ) -> Result<usize> {
         let is_known = state.topics.contains_key(name);
         let name = target_of(name);
@@ -184,8 +191,19 @@ impl<'a> ClusterCheck<'a> {
             self.operator.warn(&compaction_warning(name));
         }
 
+        // A table that is already held must not keep the rest of a file from being applied.
+        let refusal = if is_known { None } else { self.refusal(name, existing.as_ref()).await? };
+        match &refusal {
+            Some(error) if is_new_sink => return Err(error.clone()),
+            Some(ConnectorError { what, remedy, .. }) => {
+                self.operator
+                    .warn(&safe(format!("table {} waits, because {what}; {remedy}", table.name)));
+            }
+            None => {}
+        }
+
         let Some(topic) = existing else { return self.validate_creation(&wanted).await };
-        if is_known {
+        if is_known || refusal.is_some() {
             return Ok(topic.max_record_bytes);
         }
 
@@ -196,10 +214,10 @@ impl<'a> ClusterCheck<'a> {
             self.operator.warn(&safe(error.what));
         }
         if table.has_key && !self.settings.is_log() && !self.cluster.is_empty(&topic).await? {
-            self.operator.warn(&match self.settings.adopted_topics.iter().any(|it| it == name) {
+            self.operator.warn(&match self.settings.is_adopted(name) {
                 true => format!(
-                    "topic {name} is adopted: each key that its table lacks gets a tombstone, unless \
-                     another destination wrote it"
+                    "topic {name} is adopted: its rows are replaced, and each key that its table lacks gets a \
+                     tombstone"
                 ),
                 false => format!(
                     "topic {name} has other records, so a truncate or a snapshot removes no keys there; \
@@ -208,6 +226,18 @@ impl<'a> ClusterCheck<'a> {
             });
         }
         Ok(topic.max_record_bytes)
+    }
+
+    /// Returns the error for a topic that is somebody else's.
+    async fn refusal(
+        &self,
+        name: &str,
+        existing: Option<&RemoteTopic>,
+    ) -> Result<Option<ConnectorError>> {
+        let is_adopted = self.settings.is_adopted(name);
+        let consent = if is_adopted { TopicConsent::Given } else { TopicConsent::Missing };
+        let mut authors = AuthorLookup::new(self.cluster.clone(), self.settings, self.trail);
+        occupancy::refusal(&self.cluster, &mut authors, name, existing, consent).await
     }
 
     fn report_limit(&self, limit: usize, topic: &str) {
@@ -229,7 +259,7 @@ fn unused_topics<'a>(adopted: &'a [String], topics: &[String]) -> Vec<&'a String
     if topics.is_empty() {
         return Vec::new();
     }
-    adopted.iter().filter(|topic| !topics.contains(topic)).collect()
+    adopted.iter().filter(|topic| topics.iter().all(|it| target_of(it) != *topic)).collect()
 }
 
 #[cfg(test)]

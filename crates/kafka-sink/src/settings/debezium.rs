@@ -130,6 +130,9 @@ fn check_format(config: &Config, marks_deletes: bool) -> Result<(), Problem> {
     Ok(())
 }
 
+/// The settings that name the heartbeat and transaction topics, for a remedy.
+pub(crate) const SIDE_TOPIC_SETTINGS: &str = "topic.transaction or topic.heartbeat.name";
+
 /// The heartbeat and transaction topics. Their names depend on the trail's.
 pub(crate) struct SideTopicNames {
     /// The topic, and the time between two heartbeats.

@@ -69,7 +69,7 @@ const DELIVERY_KEYS: &[ConfigKey] = &keys! {
     /// The compacted topic that has the checkpoint. Its name is also the transactional id. Empty: the
     /// start of kafka.topics, followed by highwater-state and the connector's name.
     STATE_TOPIC: String, Some(""), Low;
-    /// The existing topics in which the sink may write tombstones for the keys of earlier producers.
+    /// The existing topics in which the sink may replace and remove the keys of earlier producers.
     ADOPTED_TOPICS: List, Some(""), Medium;
     /// Declares that the topics of a copy have the current rows, so that the sink receives repairs.
     "write.mode": Choice(&["mirror"]), Some("mirror"), Low;

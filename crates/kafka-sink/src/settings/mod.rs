@@ -136,7 +136,7 @@ impl KafkaSinkSettings {
         }
 
         let Some(key) = self.lossy_setting() else { return Ok(()) };
-        if !self.adopted_topics.is_empty() {
+        if !self.is_events && !self.adopted_topics.is_empty() {
             let message = format!("has no effect with {key}, because no keys are removed");
             return Err(Problem::new(ADOPTED_TOPICS, message));
         }
@@ -164,6 +164,10 @@ impl KafkaSinkSettings {
     /// Returns true if the topics are a log of changes, from which the sink removes no vanished keys.
     pub(crate) fn is_log(&self) -> bool {
         self.is_events || self.lossy_setting().is_some()
+    }
+
+    pub(crate) fn is_adopted(&self, topic: &str) -> bool {
+        self.adopted_topics.iter().any(|it| it == route::target_of(topic))
     }
 
     /// Fails if compaction in the existing `topic` would make a copy differ from its table.
@@ -275,10 +279,6 @@ fn read_selection(config: &Config) -> Result<Selection, Problem> {
     let selection = Selection::read(config)?;
     let when = When::read(config)?;
     if is_events(config) {
-        if config.given(ADOPTED_TOPICS).is_some() {
-            let message = "applies only to a copy, because events remove no keys";
-            return Err(Problem::new(ADOPTED_TOPICS, message));
-        }
         Ok(selection.for_events(when))
     } else if when.is_empty() {
         Ok(selection)

@@ -25,7 +25,7 @@ use super::outbox::OutboxRole;
 use super::publisher::Publisher;
 use super::stops::decode_again;
 use crate::encode::TopicLayout;
-use crate::error::{CODES, Result};
+use crate::error::{CODES, Result, TOPIC_REJECTED};
 use crate::positions::TablePositions;
 
 /// The name under which the outbox waits. Its partitions, former names and topics share one position,
@@ -44,6 +44,8 @@ struct TableHold {
     /// Whether the record only waits for another table of its topic, such as its former name. Such
     /// a hold is not probed, because it ends with the other.
     is_queued: bool,
+    /// Whether the topic's name is another table's, which continues.
+    is_rival: bool,
 }
 
 /// Names a held table in a message.
@@ -73,7 +75,8 @@ impl TableHolds {
     }
 
     fn of_topic(&self, topic: &str) -> Option<&TableHold> {
-        self.held.values().find(|hold| hold.layout.as_ref().is_some_and(|it| *it.topic == *topic))
+        let mut holds = self.held.values().filter(|hold| !hold.is_rival);
+        holds.find(|hold| hold.layout.as_ref().is_some_and(|it| *it.topic == *topic))
     }
 
     pub(super) fn has_topic(&self, topic: &str) -> bool {
@@ -154,8 +157,9 @@ impl Publisher {
         let table = table.unwrap_or(&layout.content.table).to_owned();
 
         let is_queued = self.holds.has_topic(&layout.topic);
+        let is_rival = self.collision(layout).is_some();
         let layout = Some(Arc::clone(layout));
-        let hold = TableHold { error, record: record.clone(), hw, layout, is_queued };
+        let hold = TableHold { error, record: record.clone(), hw, layout, is_queued, is_rival };
         self.holds.insert(table, hold, &self.topics.settings.connector);
     }
 
@@ -170,12 +174,31 @@ impl Publisher {
         if !self.side.allows_stops() {
             return Err(error);
         }
-        let hold = TableHold { error, record: record.clone(), hw, layout: None, is_queued: false };
+        let hold = TableHold {
+            error,
+            record: record.clone(),
+            hw,
+            layout: None,
+            is_queued: false,
+            is_rival: false,
+        };
         self.holds.insert(OUTBOX.to_owned(), hold, &self.topics.settings.connector);
         Ok(())
     }
 
-    /// Holds a table whose topic cannot be written now. Returns true if it did.
+    fn collision(&self, layout: &TopicLayout) -> Option<ConnectorError> {
+        self.topics.collision(layout, &self.transaction.state_topic.name, &self.side.names)
+    }
+
+    /// Returns the reason why the topic of a table cannot be written now.
+    async fn refusal(&mut self, layout: &TopicLayout) -> Result<Option<ConnectorError>> {
+        match self.collision(layout) {
+            None => self.topics.refusal(layout, &self.trail.topic).await,
+            collision => Ok(collision),
+        }
+    }
+
+    /// Holds a table whose topic cannot be written now. Returns true if the record must not be applied.
     pub(super) async fn hold_if_refused(
         &mut self,
         record: &LogRecord,
@@ -184,8 +207,13 @@ impl Publisher {
     ) -> Result<bool> {
         let error = match self.holds.of_topic(&layout.topic) {
             Some(earlier) => Some(earlier.error.clone()),
-            None if layout.content.is_dropped => None,
-            None => self.topics.refusal(layout).await?,
+            None if !layout.content.is_dropped => self.refusal(layout).await?,
+            None if !self.topics.states().contains_key(&*layout.topic) => None,
+            // Somebody else's topic has none of the dropped table's keys, so nothing has to wait.
+            None => match self.refusal(layout).await? {
+                Some(error) if error.code == TOPIC_REJECTED => return Ok(true),
+                _ => None,
+            },
         };
 
         let Some(error) = error else { return Ok(false) };
@@ -237,7 +265,7 @@ impl Publisher {
             let Some(event) = decode_again(record, hw) else { return Ok(false) };
             return self.would_publish(record, &event).await;
         };
-        if self.topics.refusal(layout).await?.is_some() {
+        if self.refusal(layout).await?.is_some() {
             return Ok(false);
         }
 

@@ -40,6 +40,7 @@ use self::topics::TopicSet;
 use self::transaction::TargetTransaction;
 use crate::cluster::{RemoteTopic, TargetCluster};
 use crate::error::{CODES, Result, for_task, invalid_setting};
+use crate::occupancy::reject_highwaters;
 use crate::positions::TablePositions;
 use crate::settings::KafkaSinkSettings;
 use crate::settings::keys::{MODE, STATE_TOPIC};
@@ -91,6 +92,9 @@ impl KafkaStore {
 
         // The first read keeps this task from fencing another sink.
         let state = SinkState::read(cluster, &topic, &owner).await?;
+        if state.checkpoint.is_none() {
+            reject_highwaters(cluster, &topic.name, STATE_TOPIC).await?;
+        }
         if state.checkpoint.as_ref().is_some_and(|it| it.is_events != self.settings.is_events) {
             let message = format!(
                 "cannot change, because the topics were written in the other mode; to start over, set another {STATE_TOPIC}"

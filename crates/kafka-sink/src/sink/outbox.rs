@@ -24,6 +24,7 @@ use crate::author::{SINK_HEADER, signature};
 use crate::cluster::{MAX_MESSAGE_BYTES, RemoteTopic, TopicRights};
 use crate::encode::ID_HEADER;
 use crate::error::{Result, bad_record};
+use crate::occupancy::is_highwaters;
 use crate::settings::route::target_of;
 use crate::settings::template::collision_key;
 
@@ -303,6 +304,10 @@ impl Publisher {
         // The side topics are those for heartbeats and transactions.
         if let Some(rival) = self.side.names.collision(&name) {
             return Err(rejected(record, &format!("names {rival}")));
+        }
+
+        if is_highwaters(&self.topics.cluster, &name).await? {
+            return Err(rejected(record, "names Highwater's own trail or state"));
         }
 
         // Report progress, so that opening many topics in one batch does not count as a stall.

@@ -184,7 +184,8 @@ impl Publisher {
         let layout = self.layout(record, &event).await?;
         if let Some(layout) = &layout
             && (self.holds.has_topic(&layout.topic)
-                || !self.topics.open.contains_key(&layout.topic))
+                || !self.topics.open.contains_key(&layout.topic)
+                || self.topics.is_unused(layout))
             && Box::pin(self.hold_if_refused(record, &event, layout)).await?
         {
             return Ok(());
@@ -268,6 +269,9 @@ impl Publisher {
     ) -> Result<()> {
         let table = &layout.content.table;
         let topic = self.open(layout).await?;
+        if self.topics.is_unused(layout) {
+            self.topics.edit(&layout.topic, |state| state.is_unused = false);
+        }
         if layout.content.key.is_empty() {
             topic.remote.admit_keyless(table)?;
         }

@@ -20,8 +20,9 @@ use super::publisher::Publisher;
 use crate::author::{SINK_HEADER, signature};
 use crate::encode::{ChangedRows, SideEncoder, TopicLayout};
 use crate::error::{Result, invalid_setting};
+use crate::occupancy::reject_highwaters;
 use crate::settings::KafkaSinkSettings;
-use crate::settings::debezium::SideTopicNames;
+use crate::settings::debezium::{SIDE_TOPIC_SETTINGS, SideTopicNames};
 
 pub(super) struct SideTopics {
     pub(super) names: SideTopicNames,
@@ -133,6 +134,7 @@ impl Publisher {
     /// Sends a key and a value in the open Kafka transaction. Creates the topic if necessary.
     async fn stage_side_record(&mut self, topic: &str, record: [SchemaAndValue; 2]) -> Result<()> {
         if !self.side.partitions.contains_key(topic) {
+            reject_highwaters(&self.topics.cluster, topic, SIDE_TOPIC_SETTINGS).await?;
             // Like the topic of a table without a key, this one must not be compacted.
             let has_key = false;
             let wanted = self.topics.settings.table_topic(topic, has_key);

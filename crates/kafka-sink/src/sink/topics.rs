@@ -2,6 +2,7 @@
 //!
 //! A copy writes tombstones for the keys of rows that have vanished. It may do so only in a topic that it
 //! owns: one that was empty at its first use, or that the user has listed in `kafka.adopted.topics`.
+//! `occupancy` decides whether the sink may write an existing topic at all.
 //!
 //! States are stored under a layout's `topic`, which is `TOPIC/ORIGIN` if tables share a topic. A layout's
 //! `target` is the topic's name in the cluster.
@@ -13,11 +14,14 @@ use highwater_connector::ConnectorError;
 use highwater_kafka::OutgoingRecord;
 use highwater_table_sink::internal::{CopyEvent, Defect};
 
+use crate::author::AuthorLookup;
 use crate::cluster::{RemoteTopic, TargetCluster, TopicRights};
 use crate::encode::TopicLayout;
 use crate::error::{Result, unusable_topic};
+use crate::occupancy::{self, TopicConsent};
 use crate::settings::KafkaSinkSettings;
 use crate::settings::debezium::SideTopicNames;
+use crate::settings::route::target_of;
 use crate::settings::template::{RENAME_TABLE, collision_key};
 use crate::state::{StateKey, TopicContent, TopicState};
 
@@ -121,13 +125,68 @@ impl TopicSet {
         })
     }
 
-    /// Returns the error with which the cluster would refuse the topic of a table.
-    pub(super) async fn refusal(&self, layout: &TopicLayout) -> Result<Option<ConnectorError>> {
+    /// Returns true if the table has a compacted topic that the sink has yet to send a row to.
+    pub(super) fn is_unused(&self, layout: &TopicLayout) -> bool {
+        self.states.get(&*layout.topic).is_some_and(|state| state.is_unused)
+    }
+
+    /// Returns the reason why the topic of a table cannot be written: the cluster would refuse it, or it is
+    /// somebody else's.
+    pub(super) async fn refusal(
+        &mut self,
+        layout: &TopicLayout,
+        trail: &str,
+    ) -> Result<Option<ConnectorError>> {
         let topic = self.settings.table_topic(&layout.target, !layout.content.key.is_empty());
         // A copy reads a topic that is new to it, to learn whether it is empty.
         let is_read = !self.settings.is_log() && !self.states.contains_key(&topic.name);
         let rights = if is_read { TopicRights::ReadAndWrite } else { TopicRights::Write };
-        self.cluster.refusal(&topic, rights).await
+        if let Some(refusal) = self.cluster.refusal(&topic, rights).await? {
+            return Ok(Some(refusal));
+        }
+
+        let remote = self.cluster.describe(&topic.name).await?;
+        let consent = match &remote {
+            Some(remote) if self.has_claimed(remote) && self.is_unused(layout) => {
+                TopicConsent::Given
+            }
+            Some(remote) if self.has_claimed(remote) => return Ok(None),
+            Some(_) => self.consent_for_new_topic(&layout.topic),
+            None => TopicConsent::Missing,
+        };
+        if !is_read
+            && remote.as_ref().is_some_and(|it| it.is_compacted)
+            && let Some(refusal) = self.cluster.refusal(&topic, TopicRights::ReadAndWrite).await?
+        {
+            return Ok(Some(refusal));
+        }
+
+        let mut authors = AuthorLookup::new(self.cluster.clone(), &self.settings, trail);
+        occupancy::refusal(&self.cluster, &mut authors, &topic.name, remote.as_ref(), consent).await
+    }
+
+    /// Returns true if the sink has a state of this very topic, for any of the tables that share it.
+    fn has_claimed(&self, topic: &RemoteTopic) -> bool {
+        let states = self.states.range(topic.name.clone()..);
+        let mut states = states.take_while(|(name, _)| name.starts_with(&topic.name));
+        states.any(|(name, state)| target_of(name) == topic.name && state.topic_id == topic.id)
+    }
+
+    /// Returns the consent for an existing topic that the sink has not claimed. Ends the ownership of an
+    /// earlier topic of that name, so that the user can renew a stale adoption while the table is held.
+    fn consent_for_new_topic(&mut self, name: &str) -> TopicConsent {
+        let is_listed = self.settings.is_adopted(name);
+        let was_owned = |it: &TopicState| it.owned_until.is_some() || it.has_stale_adoption;
+        if self.states.get(name).is_some_and(was_owned) {
+            self.edit(name, |earlier| {
+                earlier.owned_until = None;
+                earlier.has_stale_adoption = is_listed;
+            });
+            if is_listed {
+                return TopicConsent::Stale;
+            }
+        }
+        if is_listed { TopicConsent::Given } else { TopicConsent::Missing }
     }
 
     /// Prepares the topic of a table, and creates it if necessary.
@@ -139,7 +198,9 @@ impl TopicSet {
     ) -> Result<Arc<OpenTopic>> {
         let name = &*layout.topic;
         let content = &layout.content;
-        self.reject_collision(layout, state_topic, side_topics)?;
+        if let Some(collision) = self.collision(layout, state_topic, side_topics) {
+            return Err(collision);
+        }
         let wanted = self.settings.table_topic(&layout.target, !content.key.is_empty());
         let remote = self.cluster.ensure(&wanted).await?;
         if remote.is_compacted {
@@ -187,11 +248,11 @@ impl TopicSet {
     ) -> Result<()> {
         // An adoption is stale if it was meant for an earlier topic of this name. The user renews it by
         // removing the entry and adding it again.
-        let is_listed = self.settings.adopted_topics.iter().any(|topic| topic == name);
+        let is_listed = self.settings.is_adopted(name);
         state.has_stale_adoption &= is_listed;
         let is_adopted = is_listed && !state.has_stale_adoption;
 
-        if state.owned_until.is_some() || self.settings.is_log() {
+        if state.owned_until.is_some() || self.settings.is_log() && !is_adopted {
             return Ok(());
         }
         if is_adopted || is_new && self.cluster.is_empty(remote).await? {
@@ -211,6 +272,7 @@ impl TopicSet {
         let mut state = TopicState {
             content: content.clone(),
             topic_id: remote.id.clone(),
+            is_unused: remote.is_compacted && name == remote.name,
             has_stale_adoption: earlier
                 .is_some_and(|it| it.owned_until.is_some() || it.has_stale_adoption),
             ..TopicState::default()
@@ -221,13 +283,14 @@ impl TopicSet {
         state
     }
 
-    /// Fails if the sink uses the topic's name for something else. Kafka treats a dot and an underscore alike.
-    fn reject_collision(
+    /// Returns an error if the sink uses the topic's name for something else. Kafka treats a dot and an
+    /// underscore alike.
+    pub(super) fn collision(
         &self,
         layout: &TopicLayout,
         state_topic: &str,
         side_topics: &SideTopicNames,
-    ) -> Result<()> {
+    ) -> Option<ConnectorError> {
         let TopicLayout { topic, content, .. } = layout;
         let key = collision_key(topic);
         let other = self.states.iter().find(|(name, state)| {
@@ -242,12 +305,9 @@ impl TopicSet {
             None if collision_key(state_topic) == collision_key(&layout.target) => {
                 "the state topic".to_owned()
             }
-            None => match side_topics.collision(&layout.target) {
-                Some(rival) => rival.to_owned(),
-                None => return Ok(()),
-            },
+            None => side_topics.collision(&layout.target)?.to_owned(),
         };
         let what = format!("topic {topic} of table {} collides with {rival}", content.table);
-        Err(unusable_topic(what, RENAME_TABLE))
+        Some(unusable_topic(what, RENAME_TABLE))
     }
 }

@@ -1,6 +1,7 @@
 //! Detects topics that were deleted or replaced, and requests snapshots of their tables.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_destination::Round;
@@ -63,11 +64,12 @@ impl Publisher {
             present.get(name).is_some_and(|it| it.partitions == remote.partitions)
         });
 
-        let adopted = self.topics.settings.adopted_topics.clone();
-        let is_listed = |name: &str| adopted.iter().any(|it| it == name);
+        let settings = Arc::clone(&self.topics.settings);
         let needs_read = |name: &str, state: &TopicState| match state.copy.lasting_defect() {
             Some(Defect::Replaced) => false,
-            Some(Defect::NotAdopted) if is_listed(name) && !state.has_stale_adoption => true,
+            Some(Defect::NotAdopted) if settings.is_adopted(name) && !state.has_stale_adoption => {
+                true
+            }
             _ => !exists(target_of(name), &state.topic_id),
         };
         self.topics
@@ -77,9 +79,9 @@ impl Publisher {
 
     /// Lets `kafka.adopted.topics` cover a recreated topic again, once its old entry is gone.
     pub(super) fn forget_stale_adoptions(&mut self) {
-        let adopted = self.topics.settings.adopted_topics.clone();
+        let settings = Arc::clone(&self.topics.settings);
         self.topics.edit_where(
-            |name, state| state.has_stale_adoption && !adopted.iter().any(|it| it == name),
+            |name, state| state.has_stale_adoption && !settings.is_adopted(name),
             |state| state.has_stale_adoption = false,
         );
     }
