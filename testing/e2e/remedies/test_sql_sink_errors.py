@@ -256,7 +256,7 @@ class MySql(SinkTest):
 
     def test_table_without_transactions(self) -> None:
         self.target("CREATE TABLE t (id int PRIMARY KEY, note text) ENGINE=MyISAM")
-        self.replicate()
+        self.replicate({"write.mode": "soft_delete"})
         self.recover("SQL_SINK_TABLE", "convert")
 
     migrate = Postgres.migrate

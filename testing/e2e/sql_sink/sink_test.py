@@ -10,6 +10,7 @@ from testing.support.postgres_source import Cluster, cheap_verifier
 
 PASSWORD = "sink-password"
 FOLLOW = {"schema.evolution": "follow"}
+CONSENT = "table.overwrite.consent"
 # Settings of the source.
 WATCHFUL = {"slot.watch.interval.ms": "200"}
 FOLLOWED = WATCHFUL | {"consumers.follow.ids": "true"}
@@ -93,6 +94,11 @@ class SinkTest(PipelineTest):
         streaming = f"""SELECT 1 FROM pg_replication_slots JOIN pg_stat_replication ON pid = active_pid
             WHERE slot_name = '{self.name}' AND state = 'streaming'"""
         self.wait("the source streams", lambda: self.source(streaming))
+
+    def create(self, settings: Settings | None = None) -> None:
+        """Creates the sink, which may overwrite the tables that the test has prepared."""
+        prepared = self.target(f"SELECT table_name FROM {self.catalog('tables')}").splitlines()
+        super().create(({CONSENT: ",".join(prepared)} if prepared else {}) | dict(settings or {}))
 
     def replicate(self, settings: Settings | None = None, source: Settings | None = None) -> None:
         self.capture(source)

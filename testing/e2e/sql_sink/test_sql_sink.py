@@ -17,7 +17,7 @@ import json
 import signal
 from pathlib import Path
 
-from testing.e2e.sql_sink.sink_test import SinkTest
+from testing.e2e.sql_sink.sink_test import CONSENT, SinkTest
 from testing.simulators.registry import Registry
 from testing.support.mysql import Database
 from testing.support.pipeline_test import PipelineTest
@@ -344,7 +344,7 @@ class Postgres(Behaviour, SinkTest):
         self.assertIn("source.check.enabled", self.fails("SQL_SINK_TABLE"))
         self.assertEqual(self.source(versions), before)
         self.assertEqual(self.source("SELECT attrelid FROM pg_attribute WHERE attname = '__deleted'"), "")
-        self.source("CREATE SCHEMA copy; CREATE TABLE copy.t (id int PRIMARY KEY); INSERT INTO copy.t VALUES (1)")
+        self.source("CREATE SCHEMA copy; CREATE TABLE copy.t (id int PRIMARY KEY)")
         self.rest("PATCH", "/config", {"collection.name.format": "copy.${source.table}"})
         self.wait("another schema is accepted", lambda: "newer" in self.source("SELECT * FROM copy.t"))
 
@@ -355,7 +355,7 @@ class Postgres(Behaviour, SinkTest):
         other.run("CREATE TABLE t (id int PRIMARY KEY, note text); INSERT INTO t VALUES (1, 'seeded')", self.name)
         url = f"postgres://127.0.0.1:{other.port}/{self.name}"
         merging = {"truncate.enabled": "false", "snapshot.delete.enabled": "false"}
-        self.replicate({"connection.url": url, "connection.username": "open"} | merging)
+        self.replicate({"connection.url": url, "connection.username": "open", CONSENT: "t"} | merging)
         self.wait("the seeded row is replaced", lambda: other.run("SELECT note FROM t", self.name) == "first")
         # The copy becomes a source too, and its log passes that of its own source.
         self.stop()

@@ -4,6 +4,7 @@
 # suite: part=replicate-command full
 # suite: part=verify-mysql-8.4 mysql=8.4 full repeat
 
+from testing.e2e.sql_sink.sink_test import CONSENT
 from testing.e2e.verify.engines import PASSWORD, Schema, mysql_server
 from testing.e2e.verify.replicate_test import ReplicateTest
 from testing.e2e.verify.test_hidden_and_cascades import FAMILY
@@ -67,7 +68,7 @@ class UnwrittenChildren(ReplicateTest):
             INSERT INTO m_child VALUES (1, 1, '\xff00'), (1, 2, NULL), (2, 1, NULL), (3, 1, NULL), (4, 1, NULL);
             INSERT INTO a_grandchild VALUES (1, 1, 1, NULL, NULL), (2, 2, 1, '\xff00', 10), (3, 3, 1, NULL, 30),
                 (4, 4, 1, NULL, 50)""")
-        self.stream(source, target, {}, {})
+        self.stream(source, target, {}, {CONSENT: "z_parent,m_child,a_grandchild"})
 
         for change in reversed(CHANGES):
             self.follows(source, target, change)
@@ -78,7 +79,8 @@ class UnwrittenChildren(ReplicateTest):
         source, target = Schema.create("mysql"), Schema.create("mysql")
         source.run(PLAIN.format(key=", FOREIGN KEY (p) REFERENCES p (id) ON DELETE CASCADE"))
         target.run(PLAIN.format(key=""))
-        self.stream(source, target, {"table.exclude.list": ".*uncaptured"}, {"table.exclude.list": ".*unselected"})
+        sink = {"table.exclude.list": ".*unselected", CONSENT: "p,copied,uncaptured,unselected,strange"}
+        self.stream(source, target, {"table.exclude.list": ".*uncaptured"}, sink)
         source.run("INSERT INTO p VALUES (3)")
         wait_until("the insert arrives", lambda: target.run("SELECT id FROM p WHERE id = 3"))
         target.run("INSERT INTO highwater_tables VALUES ('another-sink', 'strange', 'crm', 'crm.people')")

@@ -46,6 +46,7 @@ use super::verify::verifier::UrlVerifier;
 use crate::checks::privileges;
 use crate::definitions::Copier;
 use crate::shared::settings::ADOPTION;
+use crate::shared::target::Offer;
 
 const KEEPS_CASE: &str = "quote.identifiers";
 
@@ -75,6 +76,8 @@ pub(crate) struct SqlTarget {
     narrowing: Narrowing,
     /// The guard whose checks the sink has passed. It is kept until `use_consent` records its grants.
     guard: Option<OverwriteGuard>,
+    /// The existing tables that `use_consent` offers to the sink.
+    offers: Vec<(highwater_verify::TableName, Offer)>,
     /// The stored sink's configuration, including the settings that a file has removed.
     previous: Option<Value>,
 }
@@ -95,6 +98,7 @@ impl SqlTarget {
             is_source_new: false,
             narrowing: Narrowing::default(),
             guard: None,
+            offers: Vec::new(),
             previous: None,
         }
     }
@@ -587,11 +591,17 @@ impl Target for SqlTarget {
             }
             None => unlisted::check_target(&mut target, &setup, &selection, &mut guard).await?,
         };
+        let mut offered = checked.offered;
         if let Some(received) = ReceivedTables::read(api, draft, source.as_mut()).await? {
+            if source.is_none() {
+                offered.retain_copies_of(received.tables.keys());
+            }
             columns::check(api.operator(), draft, &sink, &mut target, &received, &copied).await?;
         }
 
         self.guard = Some(guard);
+        offered.warn(api.operator());
+        self.offers = offered.offers;
         let mut needed = checked.sink_settings;
         if draft.options.isolates_tables && draft.stored_sink.is_none() {
             needed.push(obstacles::NEW_SINK_OF_FILE);
@@ -684,7 +694,10 @@ impl Target for SqlTarget {
 
     async fn use_consent(&mut self) -> Result<(), CommandError> {
         match self.guard.take() {
-            Some(guard) => Box::pin(guard.record()).await,
+            Some(guard) => {
+                Box::pin(guard.record(std::mem::take(&mut self.offers), self.schema.is_some()))
+                    .await
+            }
             None => Ok(()),
         }
     }

@@ -9,6 +9,7 @@ use sha1::{Digest as _, Sha1};
 use super::changes::DdlChange;
 use super::model::{Omission, Reason};
 use super::store::{CreationStore, ManagedTable};
+use super::text::mentions;
 use crate::error::{Cause, Result, SinkError, code};
 use crate::shared::record::TableName;
 use crate::shared::settings::Settings;
@@ -58,6 +59,21 @@ fn set_sql_mode(sql_mode: Option<&str>) -> String {
         .filter(|mode| *mode != "NO_AUTO_CREATE_USER")
         .collect();
     format!("SET @highwater_mode = @@sql_mode, sql_mode = {}", literal(&modes.join(",")))
+}
+
+/// Returns true if a statement from the source's catalog may attach an object to `table`.
+fn concerns(engine: Engine, sql: &str, table: &TableName) -> bool {
+    let unquoted = |text: &str| text.replace(['"', '`'], "");
+    let sql = unquoted(sql);
+    let name = unquoted(&table.table);
+
+    // `pg_dump` qualifies every name. In MySQL, only triggers reach a table that Highwater has not created.
+    let schema = table.schema.as_deref().map_or_else(|| "public".to_owned(), unquoted);
+    mentions(&sql, &format!("{schema}.{name}"))
+        || engine == Engine::MySql
+            && [" ON ", "."]
+                .iter()
+                .any(|before| sql.contains(&format!("{before}{name} FOR EACH ROW")))
 }
 
 /// Runs DDL statements in the target outside a transaction, and collects those that the target
@@ -175,7 +191,8 @@ impl<'a> DdlRunner<'a> {
     ///
     /// A rejected statement may depend on a later one. Rejected statements are therefore retried
     /// until a round makes no progress.
-    pub(super) async fn create_all(&mut self, mut changes: Vec<DdlChange>) -> Result<()> {
+    pub(super) async fn create_all(&mut self, changes: Vec<DdlChange>) -> Result<()> {
+        let mut changes = self.without_unclaimed(changes).await?;
         loop {
             let successes = self.successes;
             let failed = self.create_each(&changes).await?;
@@ -197,6 +214,7 @@ impl<'a> DdlRunner<'a> {
             return self.create_all(changes.to_vec()).await;
         }
 
+        let changes = self.without_unclaimed(changes.to_vec()).await?;
         let mut failed = Vec::new();
         for group in changes.chunks(DDL_GROUP_SIZE) {
             let statements: Vec<_> = group.iter().map(DdlChange::sql).collect();
@@ -211,6 +229,21 @@ impl<'a> DdlRunner<'a> {
             }
         }
         self.create_all(failed).await
+    }
+
+    /// Leaves out and reports the statements that concern a table which the sink has not claimed.
+    async fn without_unclaimed(&mut self, mut changes: Vec<DdlChange>) -> Result<Vec<DdlChange>> {
+        if changes.is_empty() {
+            return Ok(changes);
+        }
+
+        let engine = self.settings.engine();
+        for table in self.target.unclaimed_tables().await? {
+            let reason = Reason::Rejected(format!("the sink has not claimed table {table}"));
+            let skipped = changes.extract_if(.., |change| concerns(engine, &change.sql(), &table));
+            self.rejected.extend(skipped.map(|change| change.omitted(reason.clone())));
+        }
+        Ok(changes)
     }
 
     /// Runs each statement once, in a transaction of its own. Returns those that the target rejects

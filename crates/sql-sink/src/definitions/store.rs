@@ -19,7 +19,7 @@ use crate::shared::settings::CopyLevel;
 use crate::shared::sql::bookkeeping::{
     RowContents, RowGroup, RowKey, SingleRow, StoredRow, TABLES, joined_mappings, split_into_parts,
 };
-use crate::shared::sql::{Marker, literal};
+use crate::shared::sql::{MAX_KEYS, Marker, literal};
 use crate::shared::target::Target;
 
 /// The pipeline-wide state of schema copying, which is stored in the target's `highwater_tables`.
@@ -339,7 +339,19 @@ impl CreationStore<'_> {
             RowGroup::Ledger.pattern()
         );
         let rows = self.notes(&condition).await?;
-        Ok(Self::combine(rows, &self.target.mappings(None).await?))
+        let mappings = self.target.mappings(None).await?;
+        let mut managed = Self::combine(rows, &mappings);
+
+        // A table that has replaced a copy is somebody else's, until the sink has claimed it.
+        let marked = mappings.iter().filter(|it| !it.is_dropped);
+        let marked = marked.filter_map(|it| Some((&it.table, it.marker.as_ref()?)));
+        let marked: Vec<_> = marked.filter(|(_, marker)| !marker.table.is_empty()).collect();
+        for group in marked.chunks(MAX_KEYS) {
+            for at in self.target.replaced(group).await? {
+                managed.retain(|table| group.get(at).is_none_or(|(name, _)| table.name != **name));
+            }
+        }
+        Ok(managed)
     }
 
     /// Like [`Self::managed`], for the tables of `mappings` only. There must be at least one.

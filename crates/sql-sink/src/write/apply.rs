@@ -127,16 +127,28 @@ impl Applier {
 
     /// Applies a batch in the open transaction.
     pub(super) async fn apply(&mut self, batch: &mut [Entry]) -> Result<(), EntryFailure> {
+        let Self { session, tables, .. } = self;
+        let listing = Box::pin(tables.merges.check(session, &tables.mappings, batch)).await?;
+
         if let Err(failure) = self.apply_groups(batch).await {
             self.session.target.abandon_prefetch();
             return Err(failure);
         }
         self.session.target.end_prefetch().await.map_err(EntryFailure::at(0))?;
 
-        match self.row_retry() {
-            Some(mut retry) => retry.after_batch(batch).await,
-            None => Ok(()),
+        if let Some(mut retry) = self.row_retry() {
+            retry.after_batch(batch).await?;
         }
+
+        if !listing.is_empty() {
+            self.session
+                .target
+                .run(&listing)
+                .await
+                .map_err(untolerated)
+                .map_err(EntryFailure::at(0))?;
+        }
+        self.tables.merges.confirm(&mut self.session, batch).await.map_err(EntryFailure::at(0))
     }
 
     async fn apply_groups(&mut self, batch: &mut [Entry]) -> Result<(), EntryFailure> {

@@ -14,13 +14,14 @@
 //! | `CatchUp` | `stops` | the tables that an error has stopped, and their rejected records |
 //!
 //! `cascade` replays unlogged foreign key actions, and `snapshots` applies a snapshot's marks.
-//! `removal` guards the rows that no source change deletes.
+//! `removal` guards the rows that no source change deletes, and `claims` those that are not the sink's.
 //!
 //! Any failure stops the writer. The next writer starts from the checkpoints.
 
 mod adopted;
 mod apply;
 mod cascade;
+mod claims;
 mod conversion;
 mod direct;
 mod encryption;
@@ -80,6 +81,8 @@ pub(crate) struct Item {
     /// Whether the record is the first half of an update that the source stored as a delete and an
     /// insert.
     is_replaced: bool,
+    /// Whether the record is an insert from the source's log, so that its key was free in the source.
+    is_insert: bool,
     /// Whether the schema change that this record needs has been made.
     is_evolved: bool,
     /// Whether the values have been converted for the target table.

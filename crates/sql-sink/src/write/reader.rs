@@ -47,6 +47,7 @@ impl Reader for SqlReader {
             Ok(read) => {
                 decoded.is_trail = Some(read.is_trail);
                 decoded.is_delete = read.is_delete;
+                decoded.item.is_insert = read.is_insert;
                 decoded.item.change = read.change;
                 // Transforms would not see the rows of a direct copy, which needs the table's columns.
                 if !record.is_raw()

@@ -91,9 +91,12 @@ pub(super) fn tracked_keys(settings: &Settings, binding: &Binding) -> Option<Sna
 }
 
 fn replacing_read(mark: &Entry, state: &CopyState) -> ReplacingRead {
-    match state.stop {
-        Some(_) => catch_up_read(&mark.record),
-        None => ReplacingRead::of_mark(&mark.record),
+    match &state.stop {
+        // A table that has just been claimed has no rows that must stay.
+        Some(stop) if stop.claim.as_ref().is_none_or(|claim| claim.is_rename) => {
+            catch_up_read(&mark.record)
+        }
+        _ => ReplacingRead::of_mark(&mark.record),
     }
 }
 

@@ -153,6 +153,9 @@ impl WriterStatus {
             Some(cause) => format!(
                 "table {table} is stopped while the others continue, and is read again when this cause is gone: {cause}"
             ),
+            None if stop.claim.is_some() => format!(
+                "table {table} was stopped because its name was taken, and is read again; no action is needed"
+            ),
             None => format!(
                 "table {table} was stopped by an error, and is read again within an hour; highwater snapshot reads it at once, which also shows whether the cause remains"
             ),

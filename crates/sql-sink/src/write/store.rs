@@ -125,6 +125,7 @@ impl Store for SqlStore {
         // Without a checkpoint, this is the sink's first start.
         if previews.iter().all(Option::is_none) {
             target.note_earlier_sinks().await?;
+            target.offer_at_first_start(&self.settings.consented_tables).await?;
         }
 
         let mut checkpoints = Checkpoints::new();
@@ -163,6 +164,8 @@ impl Store for SqlStore {
         });
         // A target that was cut over takes its last changes, and never a new read.
         applier.may_stop_tables = checkpoints.len() == 1 && end_offset.is_none();
+        let trail = partitions.first().filter(|_| applier.may_stop_tables);
+        applier.tables.gate.trail = trail.map(|partition| partition.topic.to_string());
         applier.editor.follower.trail = partitions.first().map(|first| FollowedTrail {
             context: Arc::clone(context),
             topic: first.topic.to_string(),

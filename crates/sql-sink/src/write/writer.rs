@@ -1,5 +1,6 @@
 //! Runs the target transactions. Each holds whole source transactions and their checkpoints.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -12,6 +13,7 @@ use super::adopted::{
     HeldDrops, advance_sequences, bind_adopted, hold_before_mark, may_remove_adopted,
 };
 use super::apply::Applier;
+use super::claims::before_repeated_key;
 use super::direct::{Loaded, is_offer};
 use super::encryption::tls_warnings;
 use super::migration::{apply_postponed, bind_batch, postponed_types};
@@ -122,12 +124,23 @@ impl Writer {
     async fn report_defects(&mut self) -> Result<()> {
         self.applier.session.target.has_new_defects = false;
         let mut defects = self.applier.session.target.defects().await?;
+        self.applier.tables.gate.retain(&defects);
 
         // Excluding a stopped table is a remedy for its stop.
         let departed = self.reporter.departed_tables();
         defects.retain(|_, state| !state.stopped_source().is_some_and(|it| departed.contains(&it)));
-        self.report(|status| status.defects = defects);
+        let causes = self.stop_causes();
+        self.report(|status| {
+            status.defects = defects;
+            status.stop_causes = causes;
+        });
         Ok(())
+    }
+
+    fn stop_causes(&self) -> BTreeMap<String, String> {
+        let mut causes = self.catch_up.causes().clone();
+        causes.extend(self.applier.tables.gate.causes());
+        causes
     }
 
     async fn follow_schema(&mut self, batch: &[Entry]) -> Result<()> {
@@ -237,8 +250,9 @@ impl Writer {
             Box::pin(check).await?;
         }
 
-        if self.status.borrow().stop_causes != *self.catch_up.causes() {
-            self.report(|status| status.stop_causes.clone_from(self.catch_up.causes()));
+        let causes = self.stop_causes();
+        if self.status.borrow().stop_causes != causes {
+            self.report(|status| status.stop_causes = causes);
         }
         Ok(())
     }
@@ -291,6 +305,9 @@ impl Writer {
             }
         }
 
+        if !self.applier.session.settings.deletes_rows() {
+            end = before_repeated_key(&batch[..end]);
+        }
         if !self.applier.session.settings.adopts_tables {
             return Ok(end);
         }

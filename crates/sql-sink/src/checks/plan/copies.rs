@@ -37,6 +37,7 @@ use crate::shared::evolve::{TableMapping, Widening};
 use crate::shared::sql::bookkeeping::{
     OFFSETS, RowContents, RowKey, StoredRow, TABLES, joined_mappings,
 };
+use crate::shared::target::written_table;
 use crate::shared::types::can_postpone;
 
 /// The `defect` value with which the sink marks a target table that was dropped, until a complete
@@ -521,8 +522,9 @@ pub(crate) async fn remove_written(
     sink: &str,
     tables: &mut Vec<&TableName>,
 ) -> Result<(), CommandError> {
-    let stored = StoredCopies::of(&stored_rows(target, sink).await?);
-    tables.retain(|table| !stored.registrations.iter().any(|it| is_named(table, &it.table)));
+    let rows = stored_rows(target, sink).await?;
+    let written: Vec<_> = rows.iter().filter_map(|row| written_table(&row.contents)).collect();
+    tables.retain(|table| !written.iter().any(|name| is_named(table, name)));
     Ok(())
 }
 

@@ -1,7 +1,7 @@
 //! Checks and prepares the target of a pipeline.
 //!
 //! - `target_checks` rejects an unsafe target, and `unlisted` does so for an Oracle or SQL Server source.
-//!   They use `obstacles`, `hidden_triggers`, `folded_names`, `earlier_copy` and `overwrite`.
+//!   They use `obstacles`, `hidden_triggers`, `folded_names`, `earlier_copy`, `overwrite` and `offers`.
 //! - `columns` checks names and types, and `changed_settings` the changes of an existing sink.
 //! - `default_privileges` names the roles that could read the new tables.
 //! - `evolution` chooses how migrations are applied.
@@ -17,6 +17,7 @@ pub(super) mod evolution;
 mod folded_names;
 mod hidden_triggers;
 pub(super) mod obstacles;
+pub(super) mod offers;
 pub(crate) mod overwrite;
 mod pg_dump;
 pub(super) mod registrations;

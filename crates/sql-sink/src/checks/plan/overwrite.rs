@@ -20,15 +20,18 @@ use highwater_control::text::{safe, shell_word};
 use highwater_verify::{Cause, Database, TableName};
 
 use super::obstacles::listed;
+use super::registrations::{is_named, written_tables};
 use super::replaced::{any_row, find_rows};
 use crate::checks::stored::config::{SINK_PASSWORD, SINK_URL};
 use crate::checks::stored::marker::has_stopped;
+use crate::checks::stored::rules::has_checkpoint;
 use crate::error::SinkError;
 use crate::shared::protection::statements::{self, ListedSinks};
 use crate::shared::protection::{
     OwnCutover, ProtectedName, Protection, guarding_schemas, schema_of_code,
 };
-use crate::shared::target::Target;
+use crate::shared::sql::bookkeeping::SingleRow;
+use crate::shared::target::{Offer, PrefetchRequest, Target};
 
 type Result<T> = std::result::Result<T, CommandError>;
 
@@ -133,6 +136,46 @@ impl OverwriteGuard {
         Ok(())
     }
 
+    /// Returns those of the `joining` tables whose rows the operator has agreed to replace. Call it after
+    /// [`Self::check`]. `is_copy_of` is true if a target table is for the source table with this full name.
+    pub(crate) async fn consented<'a>(
+        &self,
+        target: &mut Database,
+        joining: &[&'a TableName],
+        is_copy_of: impl Fn(&TableName, &str) -> bool,
+    ) -> Result<BTreeSet<&'a TableName>> {
+        let mut tables: BTreeSet<_> = joining.iter().copied().collect();
+        if !self.options.overwrite {
+            tables.clear();
+        } else if self.options.is_takeover {
+            // The sink recognizes its own tables. Only those of a sink with another name need an offer.
+            let own = written_tables(target, Some(&self.sink)).await?;
+            let all = written_tables(target, None).await?;
+            tables.retain(|table| {
+                own.iter().all(|it| !is_named(table, &it.target))
+                    && all
+                        .iter()
+                        .any(|it| is_named(table, &it.target) && is_copy_of(table, &it.source))
+            });
+        } else if self.granted.is_empty() && self.is_consent_used(target).await? {
+            tables.clear();
+        }
+        Ok(tables)
+    }
+
+    /// Returns true if the file's `overwrite: true` is left over from the sink's earlier tables.
+    async fn is_consent_used(&self, target: &mut Database) -> Result<bool> {
+        if !self.options.is_from_file || self.is_sink_new {
+            return Ok(false);
+        }
+        if !has_checkpoint(target, &self.sink).await? {
+            return Ok(false);
+        }
+
+        let sql = statements::overwrite_query(&target.engine.literal(&self.sink));
+        Ok(!target.rows(&sql).await?.is_empty())
+    }
+
     /// Returns true if a file would overwrite this table, and it is known to have been copied before.
     fn is_repeated(&self, schema: &str, table: &TableName) -> bool {
         let is_copied =
@@ -181,9 +224,14 @@ impl OverwriteGuard {
         Some(rejected(&what, remedy![advice, retry, command]).about_keys(["overwrite"]))
     }
 
-    /// Uses the grants on which the checks have relied, and frees the sink's name from an earlier
-    /// pipeline's cut-over.
-    pub(crate) async fn record(self) -> Result<()> {
+    /// Uses the grants on which the checks have relied, frees the sink's name from an earlier
+    /// pipeline's cut-over, and stores the `offers`. `is_prepared` is true if a schema copy follows,
+    /// whose record also shows the sink that its target was checked.
+    pub(crate) async fn record(
+        self,
+        offers: Vec<(TableName, Offer)>,
+        is_prepared: bool,
+    ) -> Result<()> {
         let is_way_back = self.options.reverses.is_some();
         let mut statements = Vec::new();
         for (schema, protection) in &self.by_schema {
@@ -199,10 +247,30 @@ impl OverwriteGuard {
             }
         }
 
-        if statements.is_empty() {
+        if statements.is_empty() && offers.is_empty() && (is_prepared || !self.is_sink_new) {
             return Ok(());
         }
-        connect(&login_of(&self.endpoint)).await?.run_all(statements).await.map_err(failed)
+
+        let mut settings = sink_settings(&login_of(&self.endpoint))?;
+        settings.connector = self.sink;
+        let recording = async {
+            let mut target = Target::connect(&settings).await?;
+            target.run_all(statements).await?;
+
+            let stored = target.offers().await?;
+            // The rows are queued, and sent together.
+            target.prefetch(&PrefetchRequest::default(), false).await?;
+            for (TableName { schema, table }, offer) in offers {
+                let name = crate::shared::record::TableName { schema: Some(schema), table };
+                // An earlier apply's consent stays until the sink has used it.
+                if stored.get(&name) < Some(offer) {
+                    target.store_offer(name.to_string(), offer).await?;
+                }
+            }
+            target.store_row(&SingleRow::Planned.key(), "true").await?;
+            target.end_prefetch().await
+        };
+        Box::pin(recording).await.map_err(failed)
     }
 }
 

@@ -20,7 +20,9 @@ use super::copies::remove_written;
 use super::earlier_copy::{self, Differences, Pair};
 use super::folded_names;
 use super::obstacles::{self, Features, TargetObstacle, listed};
+use super::offers::{Candidates, OfferedTables};
 use super::overwrite::OverwriteGuard;
+use super::registrations::full_name;
 use super::replaced::{any_row, find_rows};
 use crate::checks::stored::config::sink_address;
 use crate::shared::sql::bookkeeping::OFFSETS;
@@ -65,6 +67,7 @@ pub(crate) struct CheckedTarget {
     pub(crate) sink_settings: Vec<(&'static str, &'static str)>,
     /// The differences from an earlier copy, if a new sink overwrites one.
     pub(crate) earlier_copy: Differences,
+    pub(crate) offered: OfferedTables,
 }
 
 /// The settings that name a source connector's database and trail. Other connectors lack them.
@@ -174,20 +177,7 @@ pub(crate) async fn check_target(
         }
     }
 
-    // The sink must not write to tables that its own source captures.
-    let is_captured = match source.engine {
-        Engine::Postgres => source.name == target.name,
-        Engine::MySql => {
-            let databases = name_filter(setup.config, "database")?;
-            copies.keys().any(|copy| databases.accepts(&copy.schema))
-        }
-    };
-    if is_captured && (source.server == target.server || is_standby_of(source, target).await) {
-        return Err(rejected(
-            "the target is a database that the source connector captures, so the sink would overwrite the source's tables or feed its own writes back",
-            "choose another database as the target; it can be on the same server",
-        ));
-    }
+    reject_source(source, target, copies.keys(), setup).await?;
 
     let wanted = copies.keys().map(|copy| (copy, existing.contains(copy)));
     let mut problems = Vec::from_iter(missing_privileges(target, wanted, setup).await?);
@@ -227,12 +217,24 @@ pub(crate) async fn check_target(
 
     guard.check(target, &joining, &existing).await?;
     let suspension = joining_suspension(target, setup, &joining, &mut problems).await?;
+    let joining_copies: BTreeSet<_> = joining.iter().copied().collect();
     if !setup.may_overwrite {
         joining.retain(|copy| existing.contains(*copy));
         problems.extend(filled_tables(target, joining, problems.is_empty()).await?);
     }
 
     let mut checked = conclude(target, setup, &features, problems).await?;
+    let mut candidates = Candidates::new();
+    for table in tables {
+        // The sink writes a partitioned table, even if the target has the source's partitions.
+        let original = if setup.follows { root_of(table, &all) } else { &table.name };
+        let candidate = candidates.entry(names.of(original)).or_default();
+        candidate.source = Some(full_name(source, original));
+        candidate.is_joining |= joining_copies.contains(&names.of(&copied_table(table)));
+    }
+
+    candidates.retain(|copy, _| existing.contains(copy));
+    checked.offered = OfferedTables::choose(target, setup, guard, &candidates).await?;
     checked.sink_settings.extend(suspension);
 
     if let Some(sink) = setup.new_sink
@@ -246,6 +248,29 @@ pub(crate) async fn check_target(
             earlier_copy::compare(source, target, &pairs, [setup.config, sink]).await?;
     }
     Ok(checked)
+}
+
+/// Fails if the source connector captures one of the `copies`.
+async fn reject_source(
+    source: &mut Database,
+    target: &mut Database,
+    mut copies: impl Iterator<Item = &TableName>,
+    setup: &CheckSetup<'_>,
+) -> Result<(), CommandError> {
+    let is_captured = match source.engine {
+        Engine::Postgres => source.name == target.name,
+        Engine::MySql => {
+            let databases = name_filter(setup.config, "database")?;
+            copies.any(|copy| databases.accepts(&copy.schema))
+        }
+    };
+    if is_captured && (source.server == target.server || is_standby_of(source, target).await) {
+        return Err(rejected(
+            "the target is a database that the source connector captures, so the sink would overwrite the source's tables or feed its own writes back",
+            "choose another database as the target; it can be on the same server",
+        ));
+    }
+    Ok(())
 }
 
 /// Fails if a changed `rename` gives the copy `old` a name to which the sink cannot move it.

@@ -11,6 +11,7 @@ use highwater_verify::{Database, Engine, TableName};
 use super::copies::remove_written;
 use super::earlier_copy::Differences;
 use super::obstacles::{Features, TargetObstacle};
+use super::offers::{Candidate, Candidates, OfferedTables};
 use super::overwrite::OverwriteGuard;
 use super::target_checks::{
     CheckSetup, CheckedTarget, conclude, filled_tables, missing_privileges,
@@ -68,12 +69,17 @@ pub(crate) async fn check_target(
     let mut problems = Vec::from_iter(missing_privileges(target, wanted.into_iter(), setup).await?);
     problems.extend(features.unwritable());
 
+    let mut candidates: Candidates =
+        copies.iter().map(|copy| ((*copy).clone(), Candidate::default())).collect();
     if selection.is_unchanged {
         copies.clear();
     } else if setup.earlier.is_some() {
         remove_written(target, setup.sink, &mut copies).await?;
     }
 
+    for (copy, candidate) in &mut candidates {
+        candidate.is_joining = copies.contains(&copy);
+    }
     guard.check(target, &copies, &existing.iter().cloned().collect()).await?;
 
     if !setup.may_overwrite {
@@ -91,6 +97,7 @@ pub(crate) async fn check_target(
     }
 
     let mut checked = conclude(target, setup, &features, problems).await?;
+    checked.offered = OfferedTables::choose(target, setup, guard, &candidates).await?;
     if setup.may_overwrite && setup.new_sink.is_some() {
         checked.earlier_copy = Differences::of_unlisted(&existing);
     }
@@ -99,7 +106,7 @@ pub(crate) async fn check_target(
 
 /// Returns true if the target table named `copy` could be the replica of one of the source
 /// `tables`. The names in `tables` are as given with `--tables`.
-fn may_be_copy(copy: &str, tables: &[String]) -> bool {
+pub(super) fn may_be_copy(copy: &str, tables: &[String]) -> bool {
     // PostgreSQL and MySQL shorten a longer name.
     const MAX_WHOLE_NAME: usize = 59;
     let copy = copy.to_lowercase();

@@ -84,7 +84,7 @@ pub(crate) fn rows_query(engine: Engine, schema: &str, listed: ListedSinks) -> S
 
 /// Returns the statements that delete a sink's rows from `highwater_tables`, apart from those that
 /// protect the target. `sink` is an SQL literal.
-pub(crate) fn removal(engine: Engine, sink: &str) -> [String; 2] {
+pub(crate) fn removal(engine: Engine, sink: &str) -> [String; 3] {
     // A registered table can have a name like that of a note which stays.
     let deletion = format!(
         "DELETE FROM {TABLES} WHERE connector = {sink} \
@@ -92,12 +92,27 @@ pub(crate) fn removal(engine: Engine, sink: &str) -> [String; 2] {
         RowGroup::Retained.pattern(),
         key_list(&[Cutover, Moved, Overwrite])
     );
-    [name_retention(engine, TABLES, sink), deletion]
+    // MySQL reads the table of a `DELETE` only through a derived table.
+    let version = format!(
+        "DELETE FROM {TABLES} WHERE connector = '' AND target_table = {} \
+         AND NOT EXISTS (SELECT 1 FROM (SELECT 1 FROM {TABLES} WHERE {} LIMIT 1) merged)",
+        SingleRow::Merges.literal(),
+        RowGroup::Merges.condition()
+    );
+    [name_retention(engine, TABLES, sink), deletion, version]
 }
 
 /// Returns the statement which records that a sink has used the `overwrite: true` of a file.
 pub(crate) fn overwrite_record(engine: Engine, sink: &str) -> String {
     upsert(engine, TABLES, sink, Overwrite, &true)
+}
+
+/// Returns a query that has a row after [`overwrite_record`]. `sink` is an SQL literal.
+pub(crate) fn overwrite_query(sink: &str) -> String {
+    format!(
+        "SELECT 1 FROM {TABLES} WHERE connector = {sink} AND target_table = {}",
+        Overwrite.literal()
+    )
 }
 
 /// Returns the statement that copies the names of a sink's tables into rows that outlive the sink,

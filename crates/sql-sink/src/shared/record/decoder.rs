@@ -32,6 +32,7 @@ pub(crate) struct DecodedRecord {
     /// Whether the record comes from a trail: a topic that has whole source transactions in order.
     pub(crate) is_trail: bool,
     pub(crate) is_delete: bool,
+    pub(crate) is_insert: bool,
     /// The parent row's delete or update, if it triggered foreign key actions that the source did
     /// not log.
     pub(crate) parent_change: Option<Box<ParentChange>>,
@@ -100,6 +101,7 @@ impl ChangeDecoder {
         let is_trail = event.is_trail;
         let is_partial = event.is_partial && settings.write_mode != WriteMode::History;
         let is_delete = event.operation == Operation::Delete;
+        let is_insert = event.operation == Operation::Insert;
         let has_row = event.before.is_some() || event.after.is_some();
 
         // A trail has no tombstones, unless the sink's transforms create them.
@@ -128,7 +130,7 @@ impl ChangeDecoder {
         if change.is_none() {
             parent_change = None;
         }
-        Ok(DecodedRecord { change, is_trail, is_delete, parent_change })
+        Ok(DecodedRecord { change, is_trail, is_delete, is_insert, parent_change })
     }
 
     async fn decode_any_format(

@@ -215,6 +215,9 @@ fn adoption_keys() -> Vec<ConfigKey> {
         /// The codes of the adopted tables and columns that the sink may drop, because the source has
         /// dropped them. The sink's warning prints the codes.
         "schema.drop.consent": List, Some(""), Low;
+        /// The codes of the target's own tables whose rows the source may replace. The sink's warning
+        /// prints the codes. At the sink's first start, a table's name is accepted too.
+        "table.overwrite.consent": List, Some(""), Low;
     })
 }
 

@@ -23,6 +23,7 @@ use crate::shared::types::Engine;
 pub(crate) const ADOPTION: &str = "schema.adopt.enabled";
 pub(crate) const ISOLATION: &str = "table.isolation.enabled";
 pub(crate) const DROP_CONSENT: &str = "schema.drop.consent";
+pub(crate) const OVERWRITE_CONSENT: &str = "table.overwrite.consent";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum WriteMode {
@@ -132,6 +133,7 @@ pub(crate) struct Settings {
     pub(crate) schema_copy: SchemaCopy,
     pub(crate) adopts_tables: bool,
     pub(crate) consented_drops: Vec<String>,
+    pub(crate) consented_tables: Vec<String>,
     pub(crate) creates_tables: bool,
     pub(crate) adds_columns: bool,
     /// The table naming rule of Confluent's JDBC sink. Set only if the connector emulates that
@@ -209,6 +211,7 @@ impl Settings {
             schema_copy: SchemaCopy::new(config)?,
             adopts_tables: config.flag(ADOPTION),
             consented_drops: list(DROP_CONSENT),
+            consented_tables: list(OVERWRITE_CONSENT),
             creates_tables: config.text("schema.evolution") != "none",
             adds_columns: config.text("schema.evolution") != "none",
             confluent: None,

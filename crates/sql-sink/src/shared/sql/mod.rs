@@ -23,6 +23,7 @@ mod mysql_keyless;
 mod mysql_large;
 mod net;
 mod new_table;
+mod owners;
 mod postgres;
 pub(crate) mod privileges;
 mod snapshot;
@@ -42,6 +43,7 @@ pub(crate) use mysql_keyless::BulkChange;
 pub(crate) use mysql_large::LargeStatement;
 pub(crate) use net::{Coupling, Reordering, UniqueValues, net_changes};
 pub(crate) use new_table::{NewColumn, TableToCreate};
+pub(crate) use owners::RowOwners;
 pub(crate) use snapshot::{SNAPSHOT_KEYS, SnapshotKeys, removal_count};
 pub(crate) use spelling::CharacterKinds;
 pub(crate) use stages::{

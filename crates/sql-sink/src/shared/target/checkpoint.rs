@@ -297,6 +297,10 @@ impl Target {
             }
 
             let old = self.claim(partition).await?;
+            if let Some(last) = old.applied.last_record.filter(|last| *offset <= Some(last.offset))
+            {
+                self.note_rewind(last.timestamp).await?;
+            }
             moved.insert(
                 partition.clone(),
                 Checkpoint { applied: old.applied.moved_to(*offset), ..old },
@@ -310,6 +314,7 @@ impl Target {
         // A reset forgets which tables were written, but keeps the warnings about incomplete
         // copies.
         if wanted.values().any(Option::is_none) {
+            self.offer_own_tables().await?;
             self.execute(format!(
                 "DELETE FROM {TABLES} WHERE connector = {} AND ({IS_REGISTRATION} OR source_name LIKE '%\"defect\":null%')",
                 literal(&self.connector)
@@ -360,7 +365,7 @@ impl Target {
                  the copy of {source} from {server}"
             );
             let remedy = format!(
-                "give them different tables with collection.name.format; or merge them on purpose: {}; or, if the first \
+                "give them different tables with collection.name.format; or, if their keys never overlap, merge them: {}; or, if the first \
                  is no longer copied: DELETE FROM {TABLES} WHERE target_table = {}",
                 Action::set_all(&[
                     ("truncate.enabled", "false"),

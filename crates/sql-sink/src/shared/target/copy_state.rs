@@ -126,7 +126,7 @@ impl Shape {
 #[serde(default)]
 pub(crate) struct CopyState {
     /// The name of the source table. `highwater replicate` looks up the state by this name.
-    pub(super) source: Option<String>,
+    pub(crate) source: Option<String>,
     pub(crate) is_written: bool,
     pub(crate) defect: Option<Defect>,
     snapshot: Option<SnapshotStage>,
@@ -374,6 +374,19 @@ impl Target {
     pub(crate) async fn end_stop(&mut self, table: &str) -> Result<()> {
         let Some(old) = self.defects().await?.remove(table) else { return Ok(()) };
         self.replace_state(table, &old, &CopyState { stop: None, ..old.clone() }).await
+    }
+
+    /// Removes the states that only say that the source table `id` waits for a claim, except that of the
+    /// table `kept`.
+    pub(crate) async fn forget_claim_stops(&mut self, id: &str, kept: Option<&str>) -> Result<()> {
+        for (table, old) in self.defects().await? {
+            let claim =
+                old.stop.as_ref().filter(|it| it.table_id == id).and_then(|it| it.claim.as_ref());
+            if claim.is_some_and(|claim| !claim.is_rename) && kept != Some(&table) {
+                self.replace_state(&table, &old, &CopyState::default()).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Removes the offsets from all stops, because they mean nothing in a recreated trail.

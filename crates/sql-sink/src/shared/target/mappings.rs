@@ -226,6 +226,21 @@ impl Target {
         let sql = queries.join(" UNION ALL ");
         Ok(self.query(&sql).await?.concat().iter().filter_map(|at| at.parse().ok()).collect())
     }
+
+    /// Returns true if one of `tables` has been replaced, or the version of the merged tables is no
+    /// longer `merges`.
+    pub(crate) async fn has_changed(
+        &mut self,
+        tables: &[(&TableName, &Marker)],
+        merges: &str,
+    ) -> Result<bool> {
+        let version = super::merges::version_row();
+        let mut queries =
+            vec![format!("SELECT 0 FROM {version} AND source_name <> {}", literal(merges))];
+        queries
+            .extend(tables.iter().map(|(name, it)| replacement_query(self.engine(), name, it, 0)));
+        Ok(!self.query(&queries.join(" UNION ALL ")).await?.is_empty())
+    }
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //! This module depends on the module `sql`.
 
 mod checkpoint;
+mod claims;
 mod cleanup;
 mod constraints;
 mod copy_state;
@@ -12,6 +13,7 @@ mod grants;
 mod lease;
 mod lock_wait;
 mod mappings;
+mod merges;
 mod mysql;
 mod mysql_catalog;
 mod other_writers;
@@ -35,19 +37,21 @@ use highwater_database::{Address, TextRows as Rows};
 pub(crate) use self::checkpoint::{
     Checkpoint, Checkpoints, Fence, is_own_table, mysql_registry_definition,
 };
+pub(crate) use self::claims::{Offer, Offers, written_table};
 pub(crate) use self::cleanup::Cleanup;
 pub(crate) use self::constraints::Violation;
 pub(crate) use self::copy_state::{CopyEvent, CopyName, CopyState, Defect, Defects, dismissal};
 pub(crate) use self::direct::KeyRestoration;
 pub(crate) use self::grants::ShownGrants;
 pub(crate) use self::lock_wait::LockWait;
+pub(crate) use self::merges::{EarlierRows, Merges};
 use self::mysql::MySql;
 pub(crate) use self::other_writers::deregistration;
 use self::postgres::Postgres;
 pub(crate) use self::prefetch::PrefetchRequest;
 use self::prefetch::Prefetched;
 pub(crate) use self::source_check::{SourceLikeness, writes_to_source};
-pub(crate) use self::table_stop::TableStop;
+pub(crate) use self::table_stop::{PendingClaim, TableStop};
 use self::watchdog::Watchdog;
 use crate::error::{Result, SinkError, code, retry, stop};
 use crate::shared::record::TableName;

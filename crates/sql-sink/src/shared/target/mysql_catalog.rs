@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::Rows;
 use super::mysql::{MySql, classified};
-use crate::error::{Result, code, stop};
+use crate::error::{Cause, Result, code, stop};
 use crate::shared::record::TableName;
 use crate::shared::sql::{
     Column, Coupling, MARKER, Marker, NARROWED, Reordering, SinkDialect as _, Table, literal,
@@ -169,7 +169,7 @@ impl MySql {
             );
             let quoted = Engine::MySql.qualified(name);
             let remedy = format!("convert it: ALTER TABLE {quoted} ENGINE=InnoDB");
-            return Err(stop(code::TABLE, what, remedy));
+            return Err(stop(code::TABLE, what, remedy).caused_by(Cause::WrongObjectType));
         }
 
         let create_sql = create_sql.first().and_then(|row| row.get(1)).map_or("", String::as_str);
@@ -303,6 +303,11 @@ pub(super) fn other_comment(name: &TableName, comment: &str, result: usize) -> S
         own_rows("tables", name),
         literal(comment)
     )
+}
+
+/// Returns the query for the time at which a table was created, or last rebuilt.
+pub(super) fn creation_time(name: &TableName) -> String {
+    format!("SELECT CAST(create_time AS CHAR) FROM {}", own_rows("tables", name))
 }
 
 /// Returns a query for the triggers that fire when a row of the table is deleted or marked as

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use highwater_destination::internal::OtherWriter;
 
 use super::Target;
-use super::copy_state::CopyState;
+use super::copy_state::{CopyName, CopyState};
 use crate::error::Result;
 use crate::shared::record::{Shape, TableName};
 use crate::shared::sql::bookkeeping::{
@@ -27,7 +27,7 @@ pub(crate) fn deregistration(connector: &str) -> String {
 
 /// Returns the names under which a sink may have listed `table`. One in the sessions' default schema
 /// can be listed with or without it.
-fn spellings(table: &TableName, default_schema: &str) -> Vec<TableName> {
+pub(super) fn spellings(table: &TableName, default_schema: &str) -> Vec<TableName> {
     let other_schema = match table.schema.as_deref() {
         None => Some(default_schema.to_owned()),
         Some(schema) if schema == default_schema => None,
@@ -61,6 +61,16 @@ impl Target {
 
     /// Returns the other connectors that write the target table of `shape`.
     pub(crate) async fn other_writers(&mut self, shape: &Shape) -> Result<Vec<OtherWriter>> {
+        let source = shape.source.as_ref().map(|(_, table)| table.clone());
+        self.writers_of(&shape.table, &CopyName { source, ..shape.copy_name() }).await
+    }
+
+    /// Returns the other connectors that write `table`, which has the rows of `copy`.
+    pub(crate) async fn writers_of(
+        &mut self,
+        table: &TableName,
+        copy: &CopyName,
+    ) -> Result<Vec<OtherWriter>> {
         // Most targets have one sink, and need no further query.
         let commits = self.other_commits().await?;
         if commits.is_empty() {
@@ -71,10 +81,25 @@ impl Target {
         let earlier = stored.and_then(|json| serde_json::from_str(&json).ok());
         let earlier: CommitCounts = earlier.unwrap_or_default();
 
+        let mut writers = Vec::new();
+        for (connector, source) in self.listed_writers(table, copy).await? {
+            let has_same_source = source.is_some() && source == copy.source;
+            let is_idle = commits.get(&connector) == earlier.get(&connector);
+            writers.push(OtherWriter { connector, may_be_predecessor: has_same_source && is_idle });
+        }
+        Ok(writers)
+    }
+
+    /// Like [`Self::writers_of`], but returns each connector's name with that of its source table.
+    pub(crate) async fn listed_writers(
+        &mut self,
+        table: &TableName,
+        copy: &CopyName,
+    ) -> Result<Vec<(String, Option<String>)>> {
         // A sink that never removes rows reserves no table, and has only the row of its state.
         let default_schema = self.default_schema().await?;
-        let reserved = spellings(&shape.table, &default_schema);
-        let partition = spellings(&shape.copy_name().table, &default_schema);
+        let reserved = spellings(table, &default_schema);
+        let partition = spellings(&copy.table, &default_schema);
         let states = reserved.iter().chain(&partition).map(RowKey::state);
         let names: Vec<_> = reserved
             .iter()
@@ -89,18 +114,18 @@ impl Target {
             names.join(", ")
         );
 
-        let own_source = shape.source.as_ref().map(|(_, table)| table);
         let mut writers = Vec::new();
         for StoredRow { connector, contents } in StoredRow::parse_all(self.query(&sql).await?) {
             let source = match contents {
                 RowContents::Registration(registration) => Some(registration.source),
-                RowContents::Note(RowKey::State(_), json) => CopyState::parse(&json).source,
+                RowContents::Note(RowKey::State(_), json) => match CopyState::parse(&json) {
+                    // That sink waits for a claim, and has written nothing.
+                    CopyState { is_written: false, stop: Some(_), .. } => continue,
+                    state => state.source,
+                },
                 _ => continue,
             };
-
-            let has_same_source = source.is_some() && source.as_ref() == own_source;
-            let is_idle = commits.get(&connector) == earlier.get(&connector);
-            writers.push(OtherWriter { connector, may_be_predecessor: has_same_source && is_idle });
+            writers.push((connector, source));
         }
         Ok(writers)
     }

@@ -3,7 +3,7 @@
 use serde::Deserialize;
 
 use super::postgres::Postgres;
-use crate::error::{Result, code, stop};
+use crate::error::{Cause, Result, code, stop};
 use crate::shared::record::TableName;
 use crate::shared::sql::{Column, Coupling, Marker, Reordering, SinkDialect as _, Table, literal};
 use crate::shared::types::{ColumnType, Engine, Origin};
@@ -118,7 +118,7 @@ impl CatalogTableJson {
                 ),
                 _ => "replace it with an ordinary table".to_owned(),
             };
-            return Err(stop(code::TABLE, what, remedy));
+            return Err(stop(code::TABLE, what, remedy).caused_by(Cause::WrongObjectType));
         }
 
         let columns = self.columns.unwrap_or_default();

@@ -132,11 +132,13 @@ const VARIABLES: &str =
     "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('server_id', 'server_uuid', 'log_bin_basename')";
 
 /// A query for the MySQL sessions that read the binary log from the sink's own host. Such a session
-/// is taken to be a source connector, because replicas normally run on other hosts.
+/// is taken to be a source connector, because replicas normally run on other hosts. A socket and the
+/// loopback addresses are one host.
 const LOCAL_READERS: &str =
     "SELECT 1 FROM information_schema.processlist r, information_schema.processlist own
     WHERE r.command LIKE 'Binlog Dump%' AND own.id = CONNECTION_ID()
-    AND REGEXP_REPLACE(r.host, ':[0-9]+$', '') = REGEXP_REPLACE(own.host, ':[0-9]+$', '')";
+    AND REGEXP_REPLACE(r.host, '^(localhost|127[.]|::1).*|:[0-9]+$', '')
+        = REGEXP_REPLACE(own.host, '^(localhost|127[.]|::1).*|:[0-9]+$', '')";
 
 /// The facts that a MySQL target reveals about its binary log.
 struct BinaryLog {

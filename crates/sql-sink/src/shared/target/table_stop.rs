@@ -5,6 +5,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::shared::record::TableName;
+
 /// The pause before the next read doubles within these limits, if reads of the table fail.
 const FIRST_PAUSE_S: i64 = 15;
 const MAX_PAUSE_S: i64 = 3600;
@@ -25,6 +27,17 @@ pub(crate) struct TableStop {
     since_s: i64,
     /// Whether a read has begun, so that the table's records are written again.
     pub(crate) is_resumed: bool,
+    /// Set if no record was rejected, and the sink could not claim the table that it needs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) claim: Option<PendingClaim>,
+}
+
+/// The target table that a stopped source table needs.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct PendingClaim {
+    pub(crate) table: TableName,
+    /// Whether the source table has a copy that must be given this name.
+    pub(crate) is_rename: bool,
 }
 
 impl TableStop {
@@ -36,7 +49,12 @@ impl TableStop {
             failed_reads: earlier.map_or(0, |stop| stop.failed_reads.saturating_add(1)),
             since_s: now_s,
             is_resumed: false,
+            claim: None,
         }
+    }
+
+    pub(crate) fn of_claim(table_id: &str, claim: PendingClaim) -> Self {
+        Self { table_id: table_id.to_owned(), claim: Some(claim), ..Self::default() }
     }
 
     /// Returns true if the pause after the last failed read is over.

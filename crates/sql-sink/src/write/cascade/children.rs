@@ -105,7 +105,10 @@ pub(super) async fn find_child(
     };
 
     let table = tables.cache.describe(&mut session.target, &mapping.table).await?;
-    let Some(table) = table else { return Ok(None) };
+    // Another table may have replaced the copy.
+    let Some(table) = table.filter(|it| mapping.recognizes(it) != Some(false)) else {
+        return Ok(None);
+    };
 
     let name = CopyName { table: mapping.table.clone(), ..key.child.copy_name() };
     let is_shared = mapping.is_shared;
@@ -127,6 +130,11 @@ async fn find_unmapped_child(
     }
 
     let name = shape.copy_name();
+    // A stopped table is read again, and so misses no action.
+    if tables.gate.has_waiting(&name.table) {
+        return Ok(None);
+    }
+
     let table = tables.cache.describe(&mut session.target, &name.table).await?;
     let Some(table) = table else { return Ok(None) };
 
@@ -143,8 +151,11 @@ async fn find_unmapped_child(
             return Ok(None);
         }
 
-        is_shared = is_shared || session.target.is_other_copy(&name).await?;
+        is_shared = is_shared
+            || session.target.is_other_copy(&name).await?
+            || tables.is_foreign(session, shape, &name.table).await?;
         if !is_shared {
+            tables.claims.use_offer(session, &name.table).await?;
             session.register(shape).await?;
         }
     }

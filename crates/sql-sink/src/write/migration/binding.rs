@@ -16,8 +16,11 @@ use crate::shared::evolve::TableMapping;
 use crate::shared::record::{Action, Change, Shape};
 use crate::shared::settings::{EvolutionMode, InsertMode, Settings, WriteMode};
 use crate::shared::sql::{Binding, Table, ValueList, alterations, creation};
-use crate::shared::target::{CopyEvent, Defect, Target, is_own_table};
+use crate::shared::target::{
+    CopyEvent, CopyName, Defect, EarlierRows, Offer, Target, is_own_table,
+};
 use crate::shared::types::Engine;
+use crate::write::claims::{Admission, admit};
 use crate::write::key_change::join_key_changes;
 use crate::write::lookahead::read_tables;
 use crate::write::session::WriteSession;
@@ -44,6 +47,8 @@ pub(super) struct PlacedTable {
     pub(super) shape: Arc<Shape>,
     /// `None` if the table is found by its name.
     mapping: Option<TableMapping>,
+    /// Whether no mapping had this table before the record.
+    is_new: bool,
 }
 
 /// Looks up the target table of each change in `batch`. Stops at the first change that needs a
@@ -177,15 +182,31 @@ pub(super) async fn find_placement(
     check_written_names(&session.settings, &change.shape)?;
     tables.refuse_moved(session, &change.shape).await?;
 
+    match Box::pin(admit(session, tables, change, mode)).await? {
+        Admission::Admitted => {}
+        Admission::LeftOut => return Ok(ControlFlow::Break(BindOutcome::Nowhere)),
+        Admission::Due => return Ok(ControlFlow::Break(BindOutcome::Due)),
+    }
+
+    let root = change.shape.identity.as_ref().and_then(|identity| identity.root.as_ref());
+    let is_new = !session.settings.deletes_rows()
+        && root.into_iter().chain([&change.shape]).all(|it| !tables.mappings.has_written(it));
+
     Ok(match Box::pin(place(session, tables, editor, change, mode)).await? {
         Placement::Due => ControlFlow::Break(BindOutcome::Due),
         Placement::Nowhere => ControlFlow::Break(BindOutcome::Nowhere),
-        Placement::ByName(shape) => {
-            ControlFlow::Continue(PlacedTable { wanted: Arc::clone(&shape), shape, mapping: None })
-        }
-        Placement::Mapped { wanted, placed, mapping } => {
-            ControlFlow::Continue(PlacedTable { wanted, shape: placed, mapping: Some(*mapping) })
-        }
+        Placement::ByName(shape) => ControlFlow::Continue(PlacedTable {
+            wanted: Arc::clone(&shape),
+            shape,
+            mapping: None,
+            is_new,
+        }),
+        Placement::Mapped { wanted, placed, mapping } => ControlFlow::Continue(PlacedTable {
+            wanted,
+            shape: placed,
+            mapping: Some(*mapping),
+            is_new,
+        }),
     })
 }
 
@@ -197,7 +218,7 @@ pub(super) async fn complete_binding(
     placed: PlacedTable,
     table: &Arc<Table>,
 ) -> Result<BindOutcome> {
-    let PlacedTable { wanted, shape, mapping } = placed;
+    let PlacedTable { wanted, shape, mapping, is_new } = placed;
     if let Some(mut mapping) = mapping
         && let Some(identity) = &wanted.identity
     {
@@ -208,7 +229,12 @@ pub(super) async fn complete_binding(
         tables.mappings.store(session, &mapping).await?;
     }
 
+    let offer = tables.claims.use_offer(session, &shape.table).await?;
+    let is_new = is_new && offer != Some(Offer::Own);
+    let earlier_rows = earlier_rows(session, tables, change, &shape, is_new).await?;
     session.register(&shape).await?;
+    Box::pin(tables.merges.join(session, &shape, earlier_rows)).await?;
+
     if change.action == Action::Alter {
         return Ok(BindOutcome::Nowhere);
     }
@@ -216,6 +242,34 @@ pub(super) async fn complete_binding(
     let binding = Arc::new(writable_binding(&session.settings, &shape, table)?);
     tables.cache.add_binding(&change.shape, Arc::clone(&binding));
     Ok(BindOutcome::Table(binding))
+}
+
+/// Returns what the sink has written to the table of `shape` so far, in case that table is merged.
+async fn earlier_rows(
+    session: &mut WriteSession,
+    tables: &TargetTables,
+    change: &Change,
+    shape: &Shape,
+    is_new: bool,
+) -> Result<EarlierRows> {
+    if session.settings.deletes_rows() {
+        return Ok(EarlierRows::OfFirstTable);
+    }
+    if is_new && !session.has_written(shape).await? {
+        return Ok(EarlierRows::None);
+    }
+
+    let is_shared = match tables.mappings.occupant(&shape.table, "") {
+        Some(mapping) => mapping.is_shared,
+        // Without ids, only the state has the name of the table's first source.
+        None if shape.identity.is_none() && change.action.row().is_some() => {
+            let CopyName { table, source } = shape.copy_name();
+            let first = session.target.copy_state(&table).await?.source;
+            first.is_some() && first != source
+        }
+        None => false,
+    };
+    Ok(if is_shared { EarlierRows::OfSeveralTables } else { EarlierRows::OfFirstTable })
 }
 
 /// Checks the names that a record needs in the target. For a partition, those can be the names of
@@ -347,6 +401,8 @@ pub(super) async fn note_creation(
         }
         mapping.is_created = true;
         tables.mappings.store(session, mapping).await?;
+    } else {
+        tables.claims.announce(session, &shape.table).await?;
     }
 
     session.target.note(shape, CopyEvent::Created).await

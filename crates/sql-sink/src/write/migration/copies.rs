@@ -4,6 +4,7 @@
 //! placeholder name. It is not dropped, because a later record may give it a new name, as when two
 //! tables swap names.
 
+use highwater_connector::Generation;
 use highwater_connector::remedy::internal::DISCARDS;
 
 use super::{PlacementRequest, SchemaEditor, follows_tables};
@@ -12,6 +13,7 @@ use crate::shared::evolve::{EvolutionPlanner, TableMapping, placeholder_name};
 use crate::shared::record::{Action, Shape, SourceIdentity, TableName, source_table};
 use crate::shared::settings::Settings;
 use crate::shared::sql::{SinkDialect as _, Table, literal};
+use crate::shared::target::EarlierRows;
 use crate::shared::types::Engine;
 use crate::write::removal::is_written_by_another;
 use crate::write::session::WriteSession;
@@ -95,7 +97,10 @@ pub(super) async fn find_copy(
         }
     }
 
-    if found.is_none() || request.identity.is_dropped {
+    if found.is_none()
+        || request.identity.is_dropped
+        || tables.is_foreign(session, request.shape, &mapping.table).await?
+    {
         return Ok(None);
     }
     report_replacement(session, tables, mapping).await?;
@@ -141,12 +146,19 @@ pub(super) async fn move_copy(
         _ => false,
     };
 
+    let has_consent = tables.claims.has_consent(session, name).await?;
     let mappings = &mut tables.mappings;
     match copy {
         Some(_) if mapping.table == *name || is_same_table => {}
         Some(copy) => {
             if let Some(table) = vacate(session, mappings, editor, request).await? {
-                return Err(name_taken(session.engine(), &table.name, &copy.name));
+                if !has_consent {
+                    return Err(name_taken(session.engine(), &table.name, &copy.name));
+                }
+                // The copy has the rows already, so the other table only gives up its name.
+                let aside = placeholder_name(&name.table, &Generation::mint().to_string());
+                rename_table(session, editor, name, &TableName { table: aside, ..name.clone() })
+                    .await?;
             }
 
             let is_by_rule = mapping.is_renamed || is_named_by_rule(&session.settings, shape);
@@ -321,12 +333,13 @@ fn name_taken(engine: Engine, name: &TableName, copy: &TableName) -> SinkError {
 /// unchanged.
 pub(super) async fn claim_name(
     session: &mut WriteSession,
-    mappings: &mut MappingStore,
+    tables: &mut TargetTables,
     editor: &mut SchemaEditor,
     request: PlacementRequest<'_>,
     previous: Option<&TableMapping>,
 ) -> Result<Option<TableMapping>> {
     let PlacementRequest { shape, identity, .. } = request;
+    let TargetTables { mappings, merges, .. } = tables;
     let mut mapping = TableMapping::new(&identity.table_id, shape);
     if let Some(root) = &identity.root {
         mapping.is_split = true;
@@ -342,6 +355,9 @@ pub(super) async fn claim_name(
         // A rival is a different source table that still exists, and whose copy has this name.
         let is_rival = !other.is_dropped && other.origin != shape.source;
         if is_rival && !session.settings.deletes_rows() {
+            if !other.is_shared {
+                merges.note(session, shape, EarlierRows::OfFirstTable).await?;
+            }
             other.is_shared = true;
             mappings.store(session, &other).await?;
             if previous.is_some() {

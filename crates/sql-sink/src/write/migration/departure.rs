@@ -109,7 +109,7 @@ async fn remove_member(
     let root = mappings.read(session, &partition.root).await?;
     let Some(mut root) = root.filter(|root| !root.is_dropped) else { return Ok(true) };
     let Some(table) = session.target.describe(&root.table).await? else { return Ok(true) };
-    if !session.settings.sweeps {
+    if !session.settings.sweeps || root.recognizes(&table) == Some(false) {
         return Ok(true);
     }
 

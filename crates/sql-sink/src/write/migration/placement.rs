@@ -92,11 +92,17 @@ pub(super) async fn place_table(
     }
     if let Some(before) = &identity.before
         && stored.as_ref().is_none_or(|own| own.columns.is_empty() && !own.is_dropped)
+        && !tables
+            .is_foreign(session, before, stored.as_ref().map_or(&before.table, |it| &it.table))
+            .await?
     {
         stored = link_existing_table(session, tables, id, before, stored).await?;
     }
 
-    if let Some(placement) = place_outdated_mark(&session.settings, request, stored.as_ref()) {
+    // The snapshot that ends a stop also gives the copy the name that was taken.
+    if !tables.gate.awaits_rename(id, &shape.table)
+        && let Some(placement) = place_outdated_mark(&session.settings, request, stored.as_ref())
+    {
         return Ok(placement);
     }
 
@@ -122,8 +128,7 @@ pub(super) async fn place_table(
         TableStep::Keep(mapping) => mapping,
         TableStep::Rename(mapping) => move_copy(session, tables, editor, request, mapping).await?,
         TableStep::Claim { previous } => {
-            let mappings = &mut tables.mappings;
-            let claimed = claim_name(session, mappings, editor, request, previous.as_ref()).await?;
+            let claimed = claim_name(session, tables, editor, request, previous.as_ref()).await?;
             let Some(mapping) = claimed else { return Ok(by_name(request)) };
             mapping
         }

@@ -26,6 +26,7 @@ use crate::shared::record::source_table;
 use crate::shared::target::{CopyEvent, TableStop};
 use crate::write::Entry;
 use crate::write::apply::Applier;
+use crate::write::claims::ClaimGate;
 
 /// The time after which a request for a read is given up until the next check.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -57,8 +58,13 @@ impl CatchUp {
         // The records for the probes are not stored, so the previous writer passes them on.
         let mut handed_over = self.handovers.take(&applier.session.settings.connector);
 
-        for (name, state) in applier.session.target.defects().await? {
-            let Some(stop) = state.stop.filter(|stop| !stop.is_resumed) else { continue };
+        let defects = applier.session.target.defects().await?;
+        ClaimGate::review(&mut applier.session, &mut applier.tables, &defects).await?;
+
+        for (name, state) in defects {
+            let Some(stop) = state.stop.filter(|it| !it.is_resumed && it.claim.is_none()) else {
+                continue;
+            };
             let Some(mapping) = stopped_mapping(applier, &name, &stop).await? else { continue };
 
             let mut table = StoppedTable::new(mapping.id, mapping.table, stop.offset);
@@ -116,8 +122,19 @@ impl CatchUp {
         let mut to_read = BTreeMap::new();
 
         // `defects` lists the stored states of all copies that differ from their source.
-        for (name, state) in applier.session.target.defects().await? {
+        let defects = applier.session.target.defects().await?;
+        ClaimGate::review(&mut applier.session, &mut applier.tables, &defects).await?;
+
+        for (name, state) in defects {
+            let stopped_source = state.stopped_source();
             let Some(stop) = state.stop else { continue };
+            if stop.claim.is_some() {
+                let is_due = !applier.tables.gate.is_blocked(&stop.table_id);
+                let source = stopped_source.filter(|it| is_due && !deselected.contains(it));
+                to_read.extend(source.map(|source| (source, name)));
+                continue;
+            }
+
             let mapping = stopped_mapping(applier, &name, &stop).await?;
             let source = mapping.as_ref().and_then(source_name);
             let (Some(mapping), Some(source)) = (mapping, source) else {

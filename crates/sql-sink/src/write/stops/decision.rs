@@ -239,7 +239,7 @@ async fn has_written_copy(
 }
 
 /// Returns true if the source of the topic `trail` supports reads that replace a table's rows.
-async fn can_read_again(session: &mut WriteSession, trail: &str) -> Result<bool> {
+pub(crate) async fn can_read_again(session: &mut WriteSession, trail: &str) -> Result<bool> {
     let Ok(barrier) = timeout(SOURCE_TIMEOUT, session.context.source_barrier(trail)).await else {
         return Err(retry(code::INTERRUPTED, "the source connector has not answered"));
     };

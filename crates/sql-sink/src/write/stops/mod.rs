@@ -15,5 +15,5 @@ mod handover;
 mod probe;
 
 pub(super) use catch_up::{CatchUp, catch_up_read};
-pub(super) use decision::{RejectedRecord, stop_table};
+pub(super) use decision::{RejectedRecord, can_read_again, stop_table};
 pub(crate) use handover::Handovers;

@@ -62,6 +62,14 @@ impl MappingStore {
         self.occupant(name, own_id).is_some_and(|other| !other.is_dropped || other.is_held)
     }
 
+    /// Returns true if a mapping shows that the sink has written a shape's source table, or a table
+    /// with its name.
+    pub(crate) fn has_written(&self, shape: &Shape) -> bool {
+        let mut candidates =
+            self.for_shape(shape).into_iter().chain(self.occupant(&shape.table, ""));
+        candidates.any(|mapping| !mapping.columns.is_empty())
+    }
+
     /// Returns true if the drop of the target table `name` waits for consent.
     pub(crate) fn is_held(&self, name: &TableName) -> bool {
         self.iter().any(|mapping| mapping.is_held && mapping.table == *name)

@@ -19,9 +19,10 @@ pub(super) use replacement::{ReplacementSearch, report_replacement};
 pub(super) use running_snapshots::RunningSnapshots;
 pub(super) use spellings::ColumnSpellings;
 
+use super::claims::{Candidate, ClaimGate, MergeGuard, TableClaims};
 use super::session::WriteSession;
 use crate::error::Result;
-use crate::shared::record::{Action, Shape};
+use crate::shared::record::{Action, Shape, TableName};
 use crate::shared::target::{SourceLikeness, writes_to_source};
 
 /// The mappings and the caches of one writer.
@@ -31,6 +32,9 @@ pub(crate) struct TargetTables {
     pub(super) cache: TableCache,
     pub(super) snapshots: RunningSnapshots,
     pub(super) spellings: ColumnSpellings,
+    pub(super) claims: TableClaims,
+    pub(super) gate: ClaimGate,
+    pub(super) merges: MergeGuard,
     guard: LiveTableGuard,
 }
 
@@ -71,6 +75,19 @@ impl TargetTables {
         shape: &Shape,
     ) -> Result<()> {
         self.guard.refuse_moved_tables(session, shape).await
+    }
+
+    /// Returns true if the table `name` exists, and the source table of `shape` must not write it.
+    pub(super) async fn is_foreign(
+        &mut self,
+        session: &mut WriteSession,
+        shape: &Shape,
+        name: &TableName,
+    ) -> Result<bool> {
+        let id = shape.identity.as_ref().map_or("", |identity| &identity.table_id);
+        let source = shape.source.as_ref().map(|(_, table)| table.as_str());
+        let candidate = Candidate { id, table: name, source };
+        Ok(self.claims.obstacle(session, &self.mappings, &candidate).await?.is_some())
     }
 
     /// Fails if an existing target table is live, or is the source table itself. Returns true if it

@@ -2,7 +2,7 @@
 //! succeed, so they do not reveal it.
 
 use super::{MappingStore, TargetTables};
-use crate::error::Result;
+use crate::error::{Cause, Result};
 use crate::shared::evolve::TableMapping;
 use crate::shared::target::CopyEvent;
 use crate::write::session::WriteSession;
@@ -64,21 +64,33 @@ async fn check_suspect(
     tables: &mut TargetTables,
     id: &str,
 ) -> Result<()> {
-    tables.forget_all();
+    let Some(mapping) = tables.mappings.read(session, id).await? else { return Ok(()) };
+    if tables.cache.has(&mapping.table) {
+        tables.forget_all();
+    }
 
-    let Some(mut mapping) = tables.mappings.read(session, id).await? else { return Ok(()) };
-    let Some(table) = session.target.describe(&mapping.table).await? else { return Ok(()) };
+    // A view of that name is an error only once a record needs the table.
+    let found = match session.target.describe(&mapping.table).await {
+        Err(error) if error.cause == Cause::WrongObjectType => None,
+        found => found?,
+    };
+    let Some(table) = found else { return Ok(()) };
     let Some(marker) = &mapping.marker else { return Ok(()) };
 
     // If somebody has renamed a copy, the source's next record shows whether that was a migration.
     if tables.mappings.is_copy(&table) || session.target.find_marker(marker).await?.is_some() {
         return Ok(());
     }
-    report_replacement(session, tables, &mut mapping).await
+
+    // The new table may be somebody's own, so only a record's claim can make it the copy.
+    if mapping.generation.is_empty() {
+        return Ok(());
+    }
+    tables.mappings.note_copy(session, &mapping, CopyEvent::Missing).await
 }
 
-/// Records that somebody dropped a mapping's target table and created another table with the same
-/// name.
+/// Records that somebody dropped a mapping's target table, and that the sink takes the table which
+/// now has its name.
 pub(crate) async fn report_replacement(
     session: &mut WriteSession,
     tables: &mut TargetTables,

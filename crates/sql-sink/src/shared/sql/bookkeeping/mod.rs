@@ -46,6 +46,10 @@ pub(crate) enum RowKey {
     Retained(String),
     /// The objects that Highwater has created for a target table.
     Created(String),
+    /// An existing table that the sink may claim.
+    Offer(String),
+    /// A table that receives rows from several source tables.
+    Merge(String),
     /// One part of the mapping from a source table's ids to the target's names.
     Mapping {
         table: IdDigest,
@@ -111,6 +115,12 @@ pub(crate) enum SingleRow {
     Exempt,
     /// The last grant of `highwater allow-overwrite`. It belongs to no sink.
     Grant,
+    /// An apply has checked the sink's target, and has stored its offers.
+    Planned,
+    /// A random value that changes with each new [`RowKey::Merge`]. It belongs to no sink.
+    Merges,
+    /// The time of the last record that the sink had applied before its offsets were moved.
+    Rewound,
 }
 
 /// A JSON value of any size that a cut-over saves.
@@ -135,6 +145,8 @@ pub(crate) enum Document {
 pub(crate) enum RowGroup<'a> {
     States,
     Retained,
+    Offers,
+    Merges,
     /// The notes of created objects, the ledger and [`SingleRow::SchemaCopy`].
     SchemaCopy,
     Ledger,
@@ -164,7 +176,7 @@ impl IdDigest {
 }
 
 impl SingleRow {
-    const ALL: [Self; 13] = [
+    const ALL: [Self; 16] = [
         Self::SchemaCopy,
         Self::Narrowing,
         Self::DroppedKey,
@@ -178,6 +190,9 @@ impl SingleRow {
         Self::Overwrite,
         Self::Exempt,
         Self::Grant,
+        Self::Planned,
+        Self::Merges,
+        Self::Rewound,
     ];
 
     const fn name(self) -> &'static str {
@@ -195,6 +210,9 @@ impl SingleRow {
             Self::Overwrite => "=overwrite",
             Self::Exempt => "=exempt",
             Self::Grant => "=allowed",
+            Self::Planned => "=planned",
+            Self::Merges => "=merges",
+            Self::Rewound => "=rewound",
         }
     }
 
@@ -230,6 +248,8 @@ impl RowGroup<'_> {
         match self {
             Self::States => "#".to_owned(),
             Self::Retained => "*".to_owned(),
+            Self::Offers => ">".to_owned(),
+            Self::Merges => "&".to_owned(),
             Self::SchemaCopy => "+".to_owned(),
             Self::Ledger => "+.".to_owned(),
             Self::Mappings => ".".to_owned(),
@@ -278,6 +298,8 @@ impl RowKey {
         Some(match (sign, rest.split_once('.')) {
             ("#", _) => Self::State(rest.to_owned()),
             ("*", _) => Self::Retained(rest.to_owned()),
+            (">", _) => Self::Offer(rest.to_owned()),
+            ("&", _) => Self::Merge(rest.to_owned()),
             ("+", Some(("", part))) => Self::Ledger { part: part.parse().ok()? },
             ("+", _) => Self::Created(rest.to_owned()),
             (".", Some((table, part))) => {
@@ -315,6 +337,8 @@ impl fmt::Display for RowKey {
             Self::SnapshotTime { partition } => return write!(f, "@{}", partition.0),
             Self::State(table) => (RowGroup::States, table.clone()),
             Self::Retained(table) => (RowGroup::Retained, table.clone()),
+            Self::Offer(table) => (RowGroup::Offers, table.clone()),
+            Self::Merge(table) => (RowGroup::Merges, table.clone()),
             Self::Created(table) => (RowGroup::SchemaCopy, table.clone()),
             Self::Mapping { table, part } => (RowGroup::MappingOf(table), format!("{part:03}")),
             Self::Omission { table } => (RowGroup::Omissions, format!("{}.", table.0)),

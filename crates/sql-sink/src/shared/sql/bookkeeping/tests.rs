@@ -32,6 +32,8 @@ fn note_key() -> impl Strategy<Value = RowKey> {
         part().prop_map(|part| RowKey::Ledger { part }),
         (select(Document::ALL.to_vec()), part())
             .prop_map(|(document, part)| RowKey::Document { document, part }),
+        table_name().prop_map(|table| RowKey::Offer(table.to_string())),
+        table_name().prop_map(|table| RowKey::Merge(table.to_string())),
         any::<u32>().prop_map(|oid| RowKey::Emptied { oid: oid.to_string() }),
         select(SingleRow::ALL.to_vec()).prop_map(RowKey::Single),
     ]
