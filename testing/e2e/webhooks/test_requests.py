@@ -58,7 +58,9 @@ class Requests(ShopTest):
 
         self.apply("--yes")
         self.sql("INSERT INTO orders VALUES (2, 'brief'); DELETE FROM orders WHERE id = 2")
-        wait_until("the delete arrives", lambda: ("DELETE", "/hooks") in [(it.method, it.path) for it in self.requests()])
+        wait_until(
+            "the delete arrives", lambda: ("DELETE", "/hooks") in [(it.method, it.path) for it in self.requests()]
+        )
         self.assertIn("No changes", self.highwater("pipeline", "plan", self.file))
         self.export_has_empty_plan()
 
