@@ -327,7 +327,9 @@ class Access(CutoverTest):
         self.assertIn("--accept 'values of public.cache (code)'", self.command("cutover", source, target, "", 3))
         self.assertEqual(target.run("SELECT to_regclass('cache')"), "")
         source.run("ALTER TABLE cache RENAME code TO pin")
-        hidden = [f"column {it} of public.{table}" for it in ("pin", "mail", "name", "note") for table in ("twin", "cache")]
+        hidden = [
+            f"column {it} of public.{table}" for it in ("pin", "mail", "name", "note") for table in ("twin", "cache")
+        ]
         self.accepting(source, target, ["table public.orders", "table public.other", "table public.skipped", *hidden])
         source.run("UPDATE cache SET note = 'late'")
         [consent] = re.findall("--accept '.*?'", self.command("cutover", source, target, "--finish", 3))
