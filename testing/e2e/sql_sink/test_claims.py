@@ -258,7 +258,8 @@ class Merges(PipelineCase):
         self.merge("(10, 'south')")
         self.expect("orders", "1|old order\n10|south")
         self.server.stop()
-        self.sql("TRUNCATE highwater_snapshot_keys; DELETE FROM highwater_tables WHERE target_table ~ '^&|=merges'", "copy")
+        self.sql("TRUNCATE highwater_snapshot_keys", "copy")
+        self.sql("DELETE FROM highwater_tables WHERE target_table ~ '^&|=merges'", "copy")
         self.serve()
 
         self.sql("UPDATE orders SET note = 'changed'", "other")

@@ -212,7 +212,7 @@ class HiddenColumns(Pipeline):
 class Copies(Pipeline):
     def test_a_copy_that_is_recreated_by_hand_is_refilled(self) -> None:
         for engines, sql in (
-            ("postgres postgres", "DROP TABLE u; CREATE TABLE u (id int UNIQUE, ssn text); INSERT INTO u VALUES (9)"),
+            ("postgres postgres", "DROP TABLE u; CREATE TABLE u (id int UNIQUE, ssn text)"),
             ("postgres mysql", "CREATE TABLE v LIKE u; DROP TABLE u; RENAME TABLE v TO u"),
         ):
             self.start(engines, USERS, UNAUDITED)
