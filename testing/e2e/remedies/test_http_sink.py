@@ -69,8 +69,8 @@ class Sink(HttpSinkTest):
 
     def hold_a_delete(self, alternative: str) -> None:
         """Follows a remedy for a tombstone whose URL has only a part of its key."""
-        self.shell(f"kcat -P -Z -b {self.server.kafka} -t {self.topic} -K '|'", text='{"shop": 1, "id": 2}|\n')
-        self.create(TOLERANT | {"http.url.path": "/{key.shop}"})
+        self.produce(self.topic, "", '{"id": 1, "shop": 2}')
+        self.create(TOLERANT | {"http.url.path": "/{key.id}"})
         self.recover("WEBHOOK_DELETES_COLLECTION", alternative, lambda: self.assertEqual(self.receiver.requests, []))
 
     def test_delete_gets_its_key(self) -> None:
