@@ -16,7 +16,7 @@ FAMILY = """
 LINK = "ALTER TABLE child ADD CONSTRAINT link FOREIGN KEY (parent) REFERENCES parent (id)"
 WRITTEN = "SELECT count(*) FROM highwater_tables WHERE target_table LIKE '=written.%'"
 
-# What others do to a table with the rows 1 to 3, in both engines and in one.
+# What others do to a table with the rows 1 to 3.
 WRITES = {
     "inserted": "INSERT INTO {} VALUES (9, 0)",
     "moved": "UPDATE {} SET id = 9 WHERE id = 1",
@@ -25,10 +25,16 @@ WRITES = {
     "updated": "UPDATE {} SET n = 9 WHERE id = 2",
     "zeroed": "ALTER TABLE {0} DROP n; ALTER TABLE {0} ADD n int",
 }
-BYPASSES = {
-    "postgres": "ALTER TABLE {0} DISABLE TRIGGER ALL; DELETE FROM {0} WHERE id = 1; ALTER TABLE {0} ENABLE TRIGGER ALL",
-    "mysql": "CREATE TABLE spare LIKE {0}; DROP TABLE {0}; RENAME TABLE spare TO {0}",
-}
+
+
+def bypassing_delete(target: Schema) -> str:
+    """Returns SQL that deletes a row of the table `bypassed` without its trigger."""
+    delete = "DELETE FROM bypassed WHERE id = 1"
+    if target.engine == "postgres":
+        return f"ALTER TABLE bypassed DISABLE TRIGGER ALL; {delete}; ALTER TABLE bypassed ENABLE TRIGGER ALL"
+    name = target.run("""SELECT trigger_name FROM information_schema.triggers WHERE trigger_schema = DATABASE()
+        AND event_object_table = 'bypassed' AND event_manipulation = 'DELETE'""")
+    return f"DROP TRIGGER {name}; {delete}"
 
 
 class RehearsalTest(CutoverTest):
@@ -73,18 +79,18 @@ class Long(RehearsalTest):
         create = "CREATE TABLE {0} (id int PRIMARY KEY, n int); INSERT INTO {0} VALUES (1, 0), (2, 0), (3, 0);"
         for engines in (["postgres"] * 2, ["mysql"] * 2, ["postgres", "mysql"], ["mysql", "postgres"]):
             source, target = map(Schema.create, engines)
-            writes = {"bypassed": BYPASSES[target.engine]} | WRITES
-            source.run("".join(map(create.format, [*writes, "undone", "unread"])))
+            source.run("".join(map(create.format, ["bypassed", *WRITES, "undone", "unread"])))
             self.replicate(source, target, "--until-caught-up --sink-set 'table.name.format=${source.table}'")
             self.assertNotIn("all rows", self.command("cutover", source, target, "--check"))
 
             self.shell(f"highwater connector stop {source.name}-sink")
-            target.run(";".join(sql.format(name) for name, sql in writes.items()))
+            target.run(";".join(sql.format(name) for name, sql in WRITES.items()))
+            target.run(bypassing_delete(target))
             self.shell(f"highwater connector resume {source.name}-sink")
             target.run("INSERT INTO undone VALUES (9, 0); DELETE FROM undone WHERE id = 9")
             # Only a comparison of all rows would find these.
             self.unrecorded(source, target, "UPDATE undone SET n = 9; UPDATE unread SET n = 9")
-            self.assertEqual(self.differing(source, target), list(writes), engines)
+            self.assertEqual(self.differing(source, target), ["bypassed", *WRITES], engines)
 
     def test_a_cascade_in_a_mysql_target_is_found(self) -> None:
         source, target = self.rehearsed(f"{FAMILY} {LINK} ON DELETE CASCADE", "mysql")
