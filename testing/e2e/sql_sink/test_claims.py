@@ -177,7 +177,9 @@ class Pipelines(PipelineCase):
         self.expect("orders", "1|old order\n2|continues")
         self.assertEqual(self.rows("notes"), own)
 
-        self.highwater(*consent_in(status))
+        consent = {CONSENT: re.search(r"notes:[0-9a-f]{8}", status)[0]}
+        self.write({"copy": self.login("copy") | {"overwrite": True, "settings": consent}})
+        self.apply("--yes")
         self.expect("notes", "\n".join(SOURCE_ROWS))
 
     def test_an_empty_table_that_no_apply_has_checked_stays_empty(self):
