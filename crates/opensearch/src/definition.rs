@@ -121,10 +121,10 @@ impl Index {
         json!({ "settings": self.copied_settings(), "mappings": mappings })
     }
 
-    /// Returns the definition of another table's index, with only the user's settings and mappings.
-    pub(crate) fn copy_for(mut self, owner: Ownership) -> Value {
+    /// Returns the definition of an index that is like this one, but has another name.
+    pub(crate) fn copy_for(mut self, owner: Ownership, fields: &[Field]) -> Value {
         self.mappings.set_owner(owner);
-        self.replacement(&[])
+        self.replacement(fields)
     }
 
     /// Returns the actions that move the user's own aliases to the index `successor`.

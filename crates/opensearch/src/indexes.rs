@@ -125,7 +125,7 @@ impl OpenSearchStore {
     ) -> Result<Opened> {
         match self.own_index(from).await? {
             Some((index, _)) if index.is_configured(from) => {
-                let definition = index.copy_for(Ownership::copied(&self.connector, to));
+                let definition = index.copy_for(Ownership::copied(&self.connector, to), fields);
                 self.open_or_create(to, fields, definition).await
             }
             _ => self.open_index(to, fields).await,
@@ -233,7 +233,7 @@ impl OpenSearchStore {
 
     /// Deletes an index. One that the user has created or configured is only emptied and given back.
     /// A name that is not that of one index of this sink is left alone.
-    pub(crate) async fn remove_index(&mut self, name: &str) -> Result<()> {
+    pub(crate) async fn remove_index(&mut self, name: &str, fields: &[Field]) -> Result<()> {
         self.remove_unused_replacements(name).await?;
         let Some((index, record)) = self.own_index(name).await? else { return Ok(()) };
         let is_kept =
@@ -245,7 +245,8 @@ impl OpenSearchStore {
         let writable = self.make_writable(&index.name, &index).await?;
         if index.name.starts_with(OWN_PREFIX) {
             self.opened.insert(name.to_owned(), writable);
-            self.create_replacement(name, &[]).await?;
+            // The fields stay mapped, because the user's own can refer to them.
+            self.create_replacement(name, fields).await?;
             self.publish_replacement(name).await?;
             self.opened.remove(name);
         } else {

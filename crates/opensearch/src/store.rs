@@ -185,7 +185,7 @@ impl KeyedStore for OpenSearchStore {
         if let Some(removed) = self.opened.remove(&table.address.container) {
             self.unflushed.remove(&removed.alias);
         }
-        self.remove_index(&table.address.container).await.map(|()| true)
+        self.remove_index(&table.address.container, &table.fields).await.map(|()| true)
     }
 
     async fn recorded_places(&mut self) -> Result<Vec<Address>> {
