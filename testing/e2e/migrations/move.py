@@ -38,8 +38,12 @@ class Move:
     def rehearse(self) -> None:
         self.run("cutover", "--reverse", "--check")
 
-    def cut_over(self) -> None:
-        report = json.loads(self.run("cutover", "--reverse", "--output=json"))
+    def cut_over(self, *left_out: str) -> None:
+        """Moves with a way back. `left_out` are the tables that the pipeline does not copy."""
+        source = self.pipeline.source
+        schema = "public" if source.engine == "postgres" else source.name
+        consent = [f"--accept=table {schema}.{name}" for name in left_out]
+        report = json.loads(self.run("cutover", "--reverse", "--output=json", *consent))
         pipeline = self.pipeline
         pipeline.source, pipeline.target = self.copy, pipeline.source
         pipeline.name = report["reverse"]["name"]

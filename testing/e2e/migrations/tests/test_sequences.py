@@ -17,13 +17,13 @@ TABLES = """CREATE TABLE sale (id int AUTO_INCREMENT PRIMARY KEY); INSERT INTO s
 
 
 class Sequences(unittest.TestCase):
-    def moved(self, engine: str, sql: str, *flags: str) -> None:
+    def moved(self, engine: str, sql: str, *flags: str, left_out: tuple[str, ...] = ()) -> None:
         self.pipeline = self.enterContext(replication(engine, engine, ["--schema=full", *flags]))
         self.move = Move(self.pipeline)
         self.old, self.new = self.pipeline.source, self.move.copy
         self.old.run(sql)
         self.pipeline.catch_up()
-        self.move.cut_over()
+        self.move.cut_over(*left_out)
 
     def expect(self, sql: str, wanted: str) -> None:
         wait_until(f"{sql} gives {wanted}", lambda: self.old.run(sql) == wanted, details=lambda: self.old.run(sql))
@@ -55,7 +55,7 @@ class Sequences(unittest.TestCase):
 
     def test_a_sequence_of_a_table_that_stayed_is_not_put_back(self) -> None:
         tables = (f"CREATE TABLE {name} (id int PRIMARY KEY DEFAULT nextval('ids'));" for name in ("sale", "stay"))
-        self.moved("postgres", f"CREATE SEQUENCE ids; {''.join(tables)}", "--tables=sale")
+        self.moved("postgres", f"CREATE SEQUENCE ids; {''.join(tables)}", "--tables=sale", left_out=("stay",))
         self.old.run("INSERT INTO stay SELECT FROM generate_series(1, 5000)")
 
         self.move.run("cutover")

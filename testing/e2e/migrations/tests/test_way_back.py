@@ -52,7 +52,7 @@ def table(name: str, value: int) -> str:
 
 
 class WayBack(unittest.TestCase):
-    def moved(self, engine: str, sql: str, *flags: str, prepared: str = "") -> None:
+    def moved(self, engine: str, sql: str, *flags: str, prepared: str = "", left_out: tuple[str, ...] = ()) -> None:
         self.pipeline = self.enterContext(replication(engine, engine, flags or ["--schema=full"]))
         self.move = Move(self.pipeline)
         self.old, self.new = self.pipeline.source, self.move.copy
@@ -60,7 +60,7 @@ class WayBack(unittest.TestCase):
         if prepared:
             self.new.run(prepared)
         self.pipeline.catch_up()
-        self.move.cut_over()
+        self.move.cut_over(*left_out)
 
     def follow(self, sql: str) -> None:
         def has_followed() -> bool:
@@ -99,7 +99,7 @@ class WayBack(unittest.TestCase):
         for engine, schema in SCHEMAS.items():
             self.relax(engine, "--schema=tables", prepared=schema)
 
-    def test_what_the_new_database_never_had_stays(self) -> None:
+    def test_the_way_back_of_a_lower_level_drops_nothing(self) -> None:
         for level in ("none", "tables"):
             self.moved("postgres", SCHEMAS["postgres"] + ROWS, f"--schema={level}")
             before = self.old.run(r"\d job")
@@ -157,7 +157,7 @@ class WayBack(unittest.TestCase):
 
     def test_a_rename_in_a_part_of_a_database(self) -> None:
         for engine in SCHEMAS:
-            self.moved(engine, table("t", 1) + table("u", 2), "--schema=full", "--tables=t")
+            self.moved(engine, table("t", 1) + table("u", 2), "--schema=full", "--tables=t", left_out=("u",))
             self.follow("ALTER TABLE t RENAME TO v; INSERT INTO v (a) VALUES (5)")
             self.assertEqual(self.old.run("SELECT a FROM u"), "2")
 
