@@ -56,13 +56,8 @@ class Owners(CutoverTest):
         source.run("".join(f"DROP VIEW {it}; DROP FUNCTION {it}_f; {drop_index.format(it + '_i')}" for it in names))
         self.replicate(source, target)
         self.assertEqual(values(target, "replaced", "later"), ["7 7", "7 7"])
-        self.assertEqual(
-            self.listed_in_target(source, target, "copied"), [], "what Highwater has created follows the source"
-        )
+        self.assertEqual([note for note in self.notes(source, target) if "copied" in note], [])
         target.run(drop_index.format("replaced_i") + drop_index.format("later_i"))
-
-    def listed_in_target(self, source: Schema, target: Schema, name: str) -> list[str]:
-        return [note for note in self.notes(source, target) if name in note]
 
     def test_postgres_follows_only_its_own_views_routines_and_indexes(self) -> None:
         self.follow_only_own("postgres")
@@ -92,9 +87,10 @@ class Owners(CutoverTest):
             DROP TRIGGER g ON t; CREATE TRIGGER g BEFORE UPDATE OF n, m ON t FOR EACH ROW {QUIET}""")
         source.run(f"BEGIN; {drops} ALTER TABLE t ALTER n TYPE numeric; {users} UPDATE t SET n = 1.5; COMMIT")
 
-        printed = self.replicate(source, target, exit_code=1)
+        status = f"/connectors/{source.name}-sink/status"
+        wait_until("the change waits", lambda: "prevents the change" in str(self.server.rest("GET", status)))
         for name in "VIEW v", "POLICY p ON t", "TRIGGER g ON t":
-            self.assertIn(name, printed)
+            self.assertIn(name, str(self.server.rest("GET", status)))
         target.run(drops)
         self.replicate(source, target)
         self.assertEqual(target.run("TABLE v"), "1.5")
