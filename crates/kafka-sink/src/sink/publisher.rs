@@ -184,7 +184,7 @@ impl Publisher {
         let layout = self.layout(record, &event).await?;
         if let Some(layout) = &layout
             && (self.holds.has_topic(&layout.topic)
-                || !self.topics.open.contains_key(&layout.topic)
+                || !self.topics.is_open_for(layout)
                 || self.topics.is_unused(layout))
             && Box::pin(self.hold_if_refused(record, &event, layout)).await?
         {

@@ -125,6 +125,12 @@ impl TopicSet {
         })
     }
 
+    /// Returns true if this task has prepared the layout's topic, and not for another table.
+    pub(super) fn is_open_for(&self, layout: &TopicLayout) -> bool {
+        let open = self.open.get(&layout.topic);
+        open.is_some_and(|it| is_same_table(&it.layout.content, &layout.content))
+    }
+
     /// Returns true if the table has a compacted topic that the sink has yet to send a row to.
     pub(super) fn is_unused(&self, layout: &TopicLayout) -> bool {
         self.states.get(&*layout.topic).is_some_and(|state| state.is_unused)
