@@ -97,7 +97,7 @@ class Variants(ReferencesTest):
     def test_the_rules_apply_to_the_referenced_column(self):
         self.sql(FOREIGN_KEY)
         self.assertIn("number of public.accounts", self.refusal(documents=INVOICES, columns={"accounts": ["id"]}))
-        self.assertIn("is masked", self.refusal(documents=INVOICES, mask={"accounts.number": "null"}))
+        self.assertIn("accounts.number", self.refusal(documents=INVOICES, mask={"accounts.number": "null"}))
 
         keys = {"documents": INVOICES, "rename": {"accounts.number": "code"}}
         self.write({"store": self.destination(**keys)})
