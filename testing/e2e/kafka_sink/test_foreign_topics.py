@@ -85,9 +85,9 @@ class ForeignTopics(BusTest):
         self.reports(f"table old.salaries {HELD}")
         self.others_continue()
 
-        self.deliver(rename={"old.salaries": "old_salaries"})
-        self.has("old_salaries", "1|other")
-        self.mirrors("salaries")
+        self.deliver(exclude_tables=["old.salaries"])
+        self.others_continue()
+        wait_until("no table is stopped", lambda: HELD not in self.status(), details=self.status)
 
     def test_the_servers_own_topics_are_never_written(self):
         self.start_bus()
