@@ -43,7 +43,7 @@ const LINKS: &str = "SET LOCAL search_path = '';
         FROM pg_constraint WHERE contype = 'f' AND conparentid = 0
         UNION ALL SELECT 'trigger', tgname, tgrelid, 0, tgenabled::text, pg_get_triggerdef(oid),
             format('DROP TRIGGER %I ON %s', tgname, tgrelid::regclass)
-        FROM pg_trigger WHERE NOT tgisinternal AND tgparentid = 0
+        FROM pg_trigger WHERE NOT tgisinternal AND tgparentid = 0 AND tgname NOT LIKE 'highwater_watch_%'
         UNION ALL SELECT 'rule', rulename, ev_class, 0, ev_enabled::text, rtrim(pg_get_ruledef(oid), ';'),
             format('DROP RULE %I ON %s', rulename, ev_class::regclass)
         FROM pg_rewrite WHERE ev_type <> '1' AND oid >= 16384

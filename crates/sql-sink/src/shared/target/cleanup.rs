@@ -85,6 +85,7 @@ const LINKS: &str = "SELECT description, removal, reaches, is_late OR NOT curren
     UNION ALL SELECT 3, format('trigger %I of table %s', tgname, tgrelid::regclass),
         format('ALTER TABLE %s DISABLE TRIGGER %I', tgrelid::regclass, tgname), '', tgdeferrable, tgenabled = 'O'
     FROM pg_catalog.pg_trigger WHERE tgrelid IN (TABLE tree) AND NOT tgisinternal AND tgtype & 24 <> 0
+        AND tgname NOT LIKE 'highwater_watch_%'
         AND tgenabled::text IN ('A', {enabled})
     UNION ALL SELECT 4, format('rule %I of table %s', rulename, ev_class::regclass),
         format('ALTER TABLE %s DISABLE RULE %I', ev_class::regclass, rulename), '', false, ev_enabled = 'O'

@@ -10,8 +10,9 @@ use crate::shared::types::{ColumnType, Engine, Origin};
 
 /// A SQL condition that is true if the table `c` has triggers, rules or foreign keys. Foreign keys
 /// are implemented by triggers on both of their tables, and a partition can have its own.
-const LINKED: &str = "relhastriggers OR relhasrules OR relkind = 'p' AND true IN (
-    SELECT (SELECT relhastriggers FROM pg_catalog.pg_class WHERE oid = relid) FROM pg_partition_tree(c.oid))";
+const LINKED: &str = "relhasrules OR (relhastriggers OR relkind = 'p') AND EXISTS (
+    SELECT FROM pg_catalog.pg_trigger WHERE tgname NOT LIKE 'highwater_watch_%'
+    AND tgrelid IN (SELECT c.oid UNION ALL SELECT relid FROM pg_partition_tree(c.oid)))";
 
 /// The modes of the triggers and rules that can fire in this session. The sink may switch to the
 /// replica role for single statements, so that role's triggers always count.
