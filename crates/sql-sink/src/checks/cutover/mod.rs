@@ -249,6 +249,14 @@ impl CutoverTarget for SqlCutover<'_> {
                     difference.clone_from(lack);
                 }
             }
+
+            // Between MySQL and MariaDB, the comparison leaves out check constraints.
+            let mut checks = uncreated;
+            checks.retain(|lack| {
+                lack.name.starts_with("check constraint ")
+                    && all.iter().all(|it| it.name != lack.name)
+            });
+            all.extend(checks);
         } else {
             all.extend(uncreated);
         }

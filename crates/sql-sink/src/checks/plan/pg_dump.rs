@@ -301,7 +301,7 @@ impl PgDump {
             let what = format!("a copy of the full schema needs pg_dump, which failed: {cause}");
             let remedy = remedy![
                 "put a pg_dump of the source's release or later on the PATH, and let the user read \
-                 every selected table; or use ",
+                 every selected table; or, except for a cut-over, use ",
                 Choice::SchemaLevel(SchemaLevel::Tables),
                 format!("; then {RETRY}")
             ];
