@@ -40,6 +40,8 @@ pub(crate) struct Offers {
     ignores_case: bool,
     /// Whether an apply has checked the target. Otherwise the sink is a plain connector.
     pub(crate) is_planned: bool,
+    /// Whether an apply has stored offers. Releases up to 0.6.0 stored none.
+    pub(crate) has_offers: bool,
     /// Whether an operator has let the sink overwrite a database that was cut over.
     pub(crate) is_exempt: bool,
 }
@@ -79,6 +81,10 @@ impl Target {
                 }
                 RowContents::Note(RowKey::Single(SingleRow::Exempt), json) => {
                     offers.is_exempt = json != "[]";
+                }
+                RowContents::Note(RowKey::Single(SingleRow::Planned), _) => {
+                    offers.is_planned = true;
+                    offers.has_offers = true;
                 }
                 // The pipelines of releases up to 0.6.0 have only the note of their schema copy.
                 RowContents::Note(..) => offers.is_planned = true,

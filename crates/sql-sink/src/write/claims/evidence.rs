@@ -183,7 +183,10 @@ impl TableClaims {
         let offers = self.offers(session).await?;
         let offer = offers.get(name);
         let is_plain = !offers.is_planned;
+        // A stored way back was given the old database's tables, also those that it has not written yet.
+        let is_adopted = !offers.has_offers && offers.is_exempt && session.settings.adopts_tables;
         if matches!(offer, Some(Offer::Rows | Offer::Own))
+            || is_name_evidence && is_adopted
             || is_plain && (offers.is_exempt || writes_existing_tables(&session.settings))
         {
             return Ok(true);

@@ -97,6 +97,10 @@ pub(super) async fn place_table(
             .await?
     {
         stored = link_existing_table(session, tables, id, before, stored).await?;
+        // A rename must not leave the consent to whichever table gets the former name.
+        if stored.as_ref().is_some_and(|linked| !linked.columns.is_empty()) {
+            tables.claims.use_offer(session, &before.table).await?;
+        }
     }
 
     // The snapshot that ends a stop also gives the copy the name that was taken.
