@@ -350,8 +350,8 @@ fn collision(binding: &Binding, key: &[String]) -> SinkError {
         row_data(key.join(", "))
     );
     let remedy = format!(
-        "give that row another key in its own source, or delete it in the target, and then run \
-         {RESTART}; or copy the sources into different tables"
+        "delete that row in the target, or, if another pipeline writes it, give it another key in \
+         that pipeline's source, and then run {RESTART}; or copy the sources into different tables"
     );
     stop(code::TABLE, what, remedy)
 }
