@@ -497,7 +497,8 @@ class MySql(Behaviour, SinkTest):
         self.addCleanup(other.stop)
         other.start()
         other.run(f"{table} INSERT INTO m VALUES (1, 'seeded'); {grant}")
-        self.rest("PATCH", "/config", {"connection.url": f"mysql://127.0.0.1:{other.port}/{self.name}"})
+        url = f"mysql://127.0.0.1:{other.port}/{self.name}"
+        self.rest("PATCH", "/config", {"connection.url": url, CONSENT: "m"})
         self.wait("another server is accepted", lambda: other.run("SELECT note FROM m", self.name) == "source")
 
     def test_wide_table(self):

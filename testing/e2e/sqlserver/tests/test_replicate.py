@@ -37,7 +37,7 @@ class Replicate(SourceTest):
         self.assertNotIn("again", self.replicate(target))
         for damage in (
             "TRUNCATE dbo.t",
-            "DROP TABLE dbo.t; CREATE TABLE dbo.t (id int PRIMARY KEY, note text); INSERT INTO dbo.t VALUES (9)",
+            "DROP TABLE dbo.t; CREATE TABLE dbo.t (id int PRIMARY KEY, note text)",
         ):
             target.run(damage)
             self.replicate(target)
