@@ -209,7 +209,8 @@ class Pipelines(PipelineCase):
 
         self.serve()
         self.write({"copy": self.login("copy"), "other": self.login("other") | {"schema": "full"}})
-        self.server.run(["pipeline", "apply", str(self.file), "--recover", "--yes", "--reveal-missing"])
+        applied = self.server.run(["pipeline", "apply", str(self.file), "--recover", "--yes", "--reveal-missing"])
+        self.assertIn("no consent covers", applied.stdout + applied.stderr)
         self.expect("orders", "2|new")
         self.expect("salaries", "1|SALARY-1", "other")
         self.says(CONSENT)

@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 
 use highwater_connector::{name_part, qualified_name};
 use highwater_control::error::CommandError;
-use highwater_verify::{Cause, Database, Engine, Listed, TableName, TargetNames};
+use highwater_verify::{Database, Engine, Listed, TableName, TargetNames};
 
 use super::replaced::has_placeholder_name;
+use crate::checks::stored::has_table;
 use crate::definitions::counters::WrittenTable;
 use crate::shared::sql::bookkeeping::{
     IS_REGISTRATION, Registration, RowContents, StoredRow, TABLES,
@@ -20,12 +21,13 @@ pub(crate) async fn written_tables(
     target: &mut Database,
     sink: Option<&str>,
 ) -> Result<Vec<WrittenTable>, CommandError> {
+    // The bookkeeping table does not exist before a sink has run.
+    if !has_table(target, TABLES).await? {
+        return Ok(Vec::new());
+    }
+
     let sql = format!("SELECT {} FROM {TABLES} WHERE {IS_REGISTRATION}", StoredRow::COLUMNS);
-    let rows = match target.rows(&sql).await {
-        // The bookkeeping table does not exist before a sink has run.
-        Err(error) if error.cause == Cause::NotFound => Vec::new(),
-        rows => rows?,
-    };
+    let rows = target.rows(&sql).await?;
 
     let mut written = Vec::new();
     for StoredRow { connector, contents } in StoredRow::parse_all(rows) {
