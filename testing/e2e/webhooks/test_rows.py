@@ -73,7 +73,7 @@ class Rows(HttpSinkTest):
         self.expect("last")
         self.assertRegex(str(self.letters(3)), r"the segment.*worker\.allowed_urls.*TRUNCATE")
 
-    def test_a_delete_of_the_collection_waits_for_a_key(self):
+    def test_a_delete_waits_for_its_key(self):
         self.capture()
         self.create(TOLERANT | {"http.body": "row"})
         self.arrived(1)
