@@ -52,7 +52,7 @@ use super::stored::config::{LEVEL, configure_comparison, sink_settings};
 use super::stored::marker;
 use super::verify::definitions::uncompared;
 use super::verify::verifier::compare_scope;
-use crate::definitions::{Reason, Stage};
+use crate::definitions::{Omission, Reason, Stage};
 use crate::shared::settings::ADOPTION;
 
 /// The kinds of object without which the applications' writes would have other effects.
@@ -82,8 +82,8 @@ pub(crate) struct SqlCutover<'a> {
     pub(crate) narrowing: Narrowing,
     /// The columns whose definitions are not compared.
     pub(crate) ignored: CopyOptions,
-    /// The objects that the last run of the copier has left out for good.
-    pub(crate) uncreated: RefCell<Vec<Difference>>,
+    /// The objects that the last run of the copier has left out.
+    pub(crate) uncreated: RefCell<Vec<Omission>>,
 }
 
 impl SqlCutover<'_> {
@@ -196,7 +196,7 @@ impl CutoverTarget for SqlCutover<'_> {
             let name = format!("{} {}", omission.kind, omission.name);
             let is_rejected = matches!(omission.reason, Reason::Rejected(_));
             if !(is_rejected && is_essential(&name)) {
-                uncreated.extend(omissions::lack_of(omission));
+                uncreated.push(omission.clone());
             }
             if is_rejected {
                 rejected.push(Rejected::new(name.clone(), is_essential(&name)));
@@ -241,7 +241,8 @@ impl CutoverTarget for SqlCutover<'_> {
         is_sink_stopped: bool,
     ) -> Result<Vec<Difference>, CommandError> {
         let mut all = self.definition_differences(pipeline, is_sink_stopped).await?;
-        let uncreated = self.uncreated.borrow().clone();
+        let omitted = self.uncreated.borrow().clone();
+        let uncreated: Vec<_> = omitted.iter().filter_map(omissions::lack_of).collect();
         if self.source.engine == self.target.engine {
             // The comparison knows which of them the target lacks, but expects the copier to create them.
             for difference in all.iter_mut().filter(|it| it.impact == Impact::Pending) {
@@ -251,11 +252,9 @@ impl CutoverTarget for SqlCutover<'_> {
             }
 
             // Between MySQL and MariaDB, the comparison leaves out check constraints.
-            let mut checks = uncreated;
-            checks.retain(|lack| {
-                lack.name.starts_with("check constraint ")
-                    && all.iter().all(|it| it.name != lack.name)
-            });
+            let checks = omitted.iter().filter(|it| it.kind == "check constraint");
+            let mut checks: Vec<_> = checks.filter_map(omissions::lack_of).collect();
+            checks.retain(|lack| all.iter().all(|it| it.name != lack.name));
             all.extend(checks);
         } else {
             all.extend(uncreated);
