@@ -22,7 +22,7 @@ pub(crate) struct Candidate<'a> {
     pub(crate) source: Option<&'a str>,
 }
 
-/// What the mappings prove about an existing table.
+/// The origin of an existing table, according to the stored mappings.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Lineage {
     Own,
