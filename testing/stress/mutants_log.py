@@ -1,6 +1,6 @@
 """Leaves out every sync and every cut of the log, one at a time: a test must notice each (rule T3).
 
-Finds the calls in crates/log/src; one without a name (the macro `site!`) fails. A mutant must fail by an assertion
+Finds the calls in crates/log/storage/src; one without a name (the macro `site!`) fails. A mutant must fail by an assertion
 of the test named below. A survivor fails.
 """
 
@@ -11,7 +11,7 @@ import sys
 
 from testing.stress import mutants
 
-LOG = mutants.REPOSITORY / "crates" / "log"
+LOG = mutants.REPOSITORY / "crates/log/storage"
 
 # What brings data or names to the disk, or cuts a file. `truncate` of a vector is neither.
 CALL = re.compile(r"(?<!fn )\b(?:sync_data|sync_all|sync_dir|sync_parent|sync|fdatasync|fsync|set_len)\(")
@@ -108,7 +108,7 @@ def main():
         print("\n".join(wrong))
         return 1
     # As for the whole workspace, so that what `make test` has built is not built again.
-    bench = mutants.Bench(LOG, mutants.build(["--workspace"], "highwater-log/mutants", KILLERS))
+    bench = mutants.Bench(LOG, mutants.build(["--workspace"], "highwater-storage/mutants", KILLERS))
 
     def is_killed(killer, result):
         """Whether the test failed, and by an assertion of its own."""

@@ -1,6 +1,6 @@
 """Breaks the rules of the Oracle source, one at a time: a test must notice each (rule T3).
 
-Finds the rules in crates/oracle/src and crates/cdc/src, which the macro `rule!` names with what they say when they are broken. A mutant
+Finds the rules in crates/sources/oracle/src and crates/change/cdc/src, which the macro `rule!` names with what they say when they are broken. A mutant
 must fail by an assertion: many of the replay property, and those that it cannot see of a test of their own. A
 survivor fails.
 """
@@ -10,7 +10,7 @@ import sys
 
 from testing.stress import mutants
 
-ORACLE = mutants.REPOSITORY / "crates" / "oracle"
+ORACLE = mutants.REPOSITORY / "crates/sources/oracle"
 RULE = re.compile(r'\brule!\(\s*"([^"]+)"\s*,')
 
 # The property ends with the first history that comes out wrong, which nobody needs smaller. The others draw the

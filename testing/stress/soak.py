@@ -15,8 +15,8 @@ from testing.support.paths import REPOSITORY
 
 # Name: HW_CASES in full, and the test or a script.
 PARTS = {
-    "histories": (1_000_000, ["-p", "highwater-log", "--test", "log", "model::no_history", "--", "model::compacted::compaction_histories"]),
-    "log": (20_000, ["-p", "highwater-log"]),
+    "histories": (1_000_000, ["-p", "highwater-storage", "--test", "log", "model::no_history", "--", "model::compacted::compaction_histories"]),
+    "log": (20_000, ["-p", "highwater-storage"]),
     "groups": (500, ["-p", "highwater-coordinator"]),
     "crash": (500, ["-p", "highwater-interop", "--test", "interop", "crash::"]),
     "disk": (500, ["-p", "highwater", "--test", "highwater", "disk::"]),

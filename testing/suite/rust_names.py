@@ -52,7 +52,7 @@ def ignored_tests(root: Path) -> Iterator[str]:
 @cache
 def suites() -> list[str]:
     """Returns the files whose macros define tests in other crates, as the conformance suites do."""
-    roots = [*REPOSITORY.glob("crates/*/src/lib.rs"), *REPOSITORY.glob("testing/*/*/src/lib.rs")]
+    roots = [*REPOSITORY.glob("crates/**/src/lib.rs"), *REPOSITORY.glob("testing/*/*/src/lib.rs")]
     return [text for root in roots for text in sources(root) if "#[macro_export]" in text and TEST.search(text)]
 
 

@@ -18,8 +18,8 @@ mod settings;
 
 use std::process::ExitCode;
 
-use highwater_control::error::OUTPUT_CLOSED;
 use highwater_database::internal::{IamPolicy, set_iam_policy};
+use highwater_pipeline_traits::error::OUTPUT_CLOSED;
 
 use crate::cli::args::Cli;
 

@@ -8,10 +8,12 @@ use clap::ValueEnum;
 use highwater_api::overview::Concern;
 use highwater_api::warnings::is_repairable;
 use highwater_connector::remedy::alternatives;
-use highwater_control::error::CommandError;
+use highwater_pipeline_traits::error::CommandError;
 use serde_json::Value;
 
-pub(crate) use highwater_control::text::{columns, cut, facts, items, plain, segment, shell_word};
+pub(crate) use highwater_pipeline_traits::text::{
+    columns, cut, facts, items, plain, segment, shell_word,
+};
 
 /// The output format of results.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
@@ -145,7 +147,7 @@ pub(crate) fn remedy_lines(remedy: &str) -> impl Iterator<Item = (&'static str, 
 pub(crate) fn paragraphs(rows: &[(&str, String)]) -> String {
     let lines = rows.iter().flat_map(|(label, text)| {
         let labels = std::iter::once(*label).chain(std::iter::repeat(""));
-        labels.zip(text.split("\n  ").map(highwater_control::text::safe))
+        labels.zip(text.split("\n  ").map(highwater_pipeline_traits::text::safe))
     });
     facts(&Vec::from_iter(lines))
 }

@@ -12,7 +12,7 @@ from pathlib import Path
 from testing.support.npm_package import SOURCE, tools
 from testing.support.paths import REPOSITORY
 
-ASSETS = REPOSITORY / "crates" / "console" / "assets"
+ASSETS = REPOSITORY / "crates/control/console" / "assets"
 TSCONFIG = {
     "extends": str(SOURCE / "tsconfig.json"),
     "compilerOptions": {"checkJs": True, "noEmit": True, "types": [], "rootDir": "src"},

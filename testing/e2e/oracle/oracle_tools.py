@@ -1,6 +1,6 @@
 """The operator's commands of the Oracle source, against the real server over a SIMULATED Oracle.
 
-What needs logs that are gone is tried in crates/oracle/tests/oracle/connector/operator_actions.rs, where they can be taken away.
+What needs logs that are gone is tried in crates/sources/oracle/tests/oracle/connector/operator_actions.rs, where they can be taken away.
 """
 
 # suite: part=oracle-tools full

@@ -69,7 +69,7 @@ class Image(Sandbox):
         run("cargo", "tree", "--locked", "--manifest-path", manifest, "-p", "highwater", cwd=REPOSITORY)
 
         embedded = []
-        for crate in self.folder.glob("crates/*"):
+        for crate in (manifest.parent for manifest in self.folder.glob("crates/**/Cargo.toml")):
             for file in set(crate.glob("src/**/*.rs")) - set(crate.glob("src/**/tests.rs")):
                 for path in EMBEDDED.findall(TEST_CODE.sub("", file.read_text())):
                     embedded.append(file.parent / path.replace("$CARGO_MANIFEST_DIR", str(crate)))

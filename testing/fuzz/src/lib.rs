@@ -23,14 +23,14 @@ pub struct Entry {
 pub fn entries() -> Vec<Entry> {
     [
         highwater_protocol::fuzz::ENTRIES,
-        highwater_log::fuzz::ENTRIES,
+        highwater_storage::fuzz::ENTRIES,
         highwater_access::fuzz::ENTRIES,
         highwater_connector::fuzz::ENTRIES,
-        highwater_data::fuzz::ENTRIES,
+        highwater_connect_data::fuzz::ENTRIES,
         highwater_database::fuzz::ENTRIES,
         highwater_http_sink::fuzz::ENTRIES,
         highwater_iceberg::fuzz::ENTRIES,
-        highwater_kafka::fuzz::ENTRIES,
+        highwater_kafka_client::fuzz::ENTRIES,
         highwater_mysql::fuzz::ENTRIES,
         highwater_oracle::fuzz::ENTRIES,
         highwater_pipeline::fuzz::ENTRIES,

@@ -29,13 +29,13 @@ TESTS = re.compile(r"^#\[cfg\(test\)\]\nmod \w+ \{.*?^\}", re.M | re.S)
 COMMENT = re.compile(r"^\s*//.*$", re.M)
 
 # Only streams and their rules have lower-case codes: they are compatible with a surface that had them.
-LOWER_CASE_PATHS = ("streams" + os.sep, os.path.join("cdc", "src", "rules", "warning.rs"))
+LOWER_CASE_PATHS = ("runtime/streams/", "change/cdc/src/rules/warning.rs")
 
 # Its codes are numbered, as Oracle's own words look like codes (BINARY_FLOAT, TO_DATE).
-NUMBERED_CRATE = "oracle"
+NUMBERED_CRATE = "sources/oracle"
 
 # So do the names of views; the codes of its findings stand in one file.
-SQL_CRATE = "oracle-driver"
+SQL_CRATE = "sources/oracle-driver"
 
 NOT_CODES = {
     # Environment variables.

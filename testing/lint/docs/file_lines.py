@@ -6,7 +6,7 @@ import shlex
 
 from testing.support.paths import REPOSITORY
 
-TABLE = (REPOSITORY / "crates/reports/src/file_terms/members.txt").read_text(encoding="utf-8")
+TABLE = (REPOSITORY / "crates/control/reports/src/file_terms/members.txt").read_text(encoding="utf-8")
 MEMBERS = dict(line.split() for line in TABLE.splitlines() if not line.startswith("#"))
 PATCH = re.compile(r"highwater connector patch (\S+) ([^`#\n]+)(#.*)?")
 # The settings that a file derives from a part's `url`.

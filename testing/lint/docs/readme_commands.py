@@ -22,12 +22,12 @@ TESTS = {
         "OffsetsAndRecovery.test_the_page_from_top_to_bottom",
     ),
     "make test T=a_client_sees_everything_once": (
-        "crates/streams/tests/embedded.rs",
+        "crates/runtime/streams/tests/embedded.rs",
         "a_client_sees_everything_once_through_restarts_and_re_appends",
     ),
     "ONCE=1 make demo-servicenow": ("testing/demos/test_demos.py", "ServiceNow.test_notices_damage"),
     "make test T=max_timestamp": (
-        "crates/broker/tests/broker/records/list_offsets.rs",
+        "crates/log/broker/tests/broker/records/list_offsets.rs",
         "row_6_last_record_does_not_have_the_max_timestamp",
     ),
 }

@@ -10,7 +10,7 @@ PAGE = "# PG_SLOT_LOST\n\nIt is lost.\n"
 
 def problems(pages):
     """What is said of pages beside the code above."""
-    found = dict.fromkeys(codes.codes_in("postgres/src/error.rs", CODE), "postgres/src/error.rs")
+    found = dict.fromkeys(codes.codes_in("sources/postgres/src/error.rs", CODE), "sources/postgres/src/error.rs")
     return list(codes.problems(found, pages))
 
 
@@ -19,19 +19,19 @@ class Codes(unittest.TestCase):
 
     def test_each_way_to_write_one(self):
         for path, text in {
-            "worker/src/task/source/tail_check.rs": 'stop("LOG_BEHIND", what)',
+            "runtime/worker/src/task/source/tail_check.rs": 'stop("LOG_BEHIND", what)',
             "highwater/src/cli/api.rs": 'CommandError::new(\n    Exit::Failed,\n    "IO", error)',
-            "log/src/error.rs": 'pub(crate) const CONFIG: &str = "CONFIG";',
-            "oracle/src/error.rs": 'Self::LogGap => "CDC-2001",',
-            "streams/src/api/rest.rs": 'bad_request("body_malformed", what, todo)',
+            "log/storage/src/error.rs": 'pub(crate) const CONFIG: &str = "CONFIG";',
+            "sources/oracle/src/error.rs": 'Self::LogGap => "CDC-2001",',
+            "runtime/streams/src/api/rest.rs": 'bad_request("body_malformed", what, todo)',
         }.items():
             self.assertEqual(len(codes.codes_in(path, text)), 1, path)
 
     def test_other_texts_are_none(self):
         for path, text in {
-            "worker/src/rest/mod.rs": 'env!("CARGO_PKG_VERSION"), "highwater.offsets", "error_code"',
-            "oracle/src/schema/mod.rs": '"BINARY_FLOAT", "see CDC-2001"',
-            "streams/src/format/data_record.rs": '"op_type", "highwater_stream_records_total"',
+            "runtime/worker/src/rest/mod.rs": 'env!("CARGO_PKG_VERSION"), "highwater.offsets", "error_code"',
+            "sources/oracle/src/schema/mod.rs": '"BINARY_FLOAT", "see CDC-2001"',
+            "runtime/streams/src/format/data_record.rs": '"op_type", "highwater_stream_records_total"',
         }.items():
             self.assertEqual(codes.codes_in(path, text), set(), path)
 

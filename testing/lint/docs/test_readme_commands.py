@@ -35,5 +35,5 @@ class Tiers(unittest.TestCase):
         self.assertIsNone(tier_of(demos, "Missing.test_notices_damage"))
 
     def test_an_ignored_rust_test_is_outside_ci(self) -> None:
-        replay = "crates/oracle/tests/oracle/replay/mod.rs"
+        replay = "crates/sources/oracle/tests/oracle/replay/mod.rs"
         self.assertIs(tier_of(replay, "restart_delivers_the_unacknowledged_changes"), Tier.FULL)

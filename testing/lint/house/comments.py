@@ -4,6 +4,8 @@ import re
 from collections import Counter
 from collections.abc import Iterator, Mapping
 
+from testing.lint.house.rust_source import crate_folder
+
 # The first word of each block of `///` or `//!` lines.
 FIRST_WORD = re.compile(r"^[ \t]*//[/!] ?(\S*).*\n(?:[ \t]*//[/!].*\n)*", re.M)
 QUESTION_WORDS = {"What", "Who", "Where", "How", "Why", "When", "Which"}
@@ -15,7 +17,7 @@ def findings(sources: Mapping[str, str]) -> Iterator[str]:
     total: Counter[str] = Counter()
     places: dict[str, list[str]] = {}
     for path, text in sources.items():
-        crate = "/".join(path.split("/")[:2])
+        crate = crate_folder(path)
         for found in FIRST_WORD.finditer(text):
             total[crate] += 1
             if found[1].rstrip(",:") in QUESTION_WORDS:

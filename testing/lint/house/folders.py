@@ -5,9 +5,11 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from pathlib import PurePosixPath
 
+from testing.lint.house.rust_source import crate_folder
+
 MOST_FILES = 26
 # One file for each Kafka request.
-UNLIMITED = {"crates/protocol/src/messages"}
+UNLIMITED = {"crates/log/protocol/src/messages"}
 
 TEST_CODE = re.compile(r"#\[cfg\(test\)\]\s*mod \w+ \{.*", re.DOTALL)
 TEST_FILE = re.compile(r"(^|/)(\w*tests|test_support|fuzz|sample|fake|model)(/|\.rs$)")
@@ -50,16 +52,16 @@ def cycles(graph: Graph, folders: set[str]) -> list[list[str]]:
 
 def findings(sources: Mapping[str, str]) -> Iterator[str]:
     """Yields what is wrong. `sources` are Rust files by their path in the repository."""
-    product = {path: text for path, text in sources.items() if re.match(r"crates/[^/]+/src/", path)}
+    product = {path: text for path, text in sources.items() if re.match(r"crates/.+?/src/", path)}
     for folder, count in sorted(Counter(str(PurePosixPath(path).parent) for path in product).items()):
         if count > MOST_FILES and folder not in UNLIMITED:
             yield f"{folder}: {count} files; group them into folders of at most {MOST_FILES}"
     for path, text in product.items():
         if path.endswith("/mod.rs") and not text.startswith("//!"):
             yield f"{path}: the folder has no module comment"
-    for crate in sorted({path.split("/")[1] for path in product}):
-        root = f"crates/{crate}/src/"
+    for crate in sorted({crate_folder(path) for path in product}):
+        root = f"{crate}/src/"
         files = {path.removeprefix(root): text for path, text in product.items() if path.startswith(root)}
         folders = {path.split("/")[0] for path in files if path.count("/") == 1 and path.endswith("/mod.rs")}
         for cycle in cycles(imports(files), folders):
-            yield f"crate {crate}: the folders {', '.join(cycle)} import each other"
+            yield f"crate {PurePosixPath(crate).name}: the folders {', '.join(cycle)} import each other"

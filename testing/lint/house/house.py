@@ -30,38 +30,38 @@ MAY_USE = {
     "api": set(),
     "client": set(),
     "config": set(),
-    "data": {"config", "net"},
-    "connector": {"config", "data", "protocol"},
-    "transforms": {"config", "data"},
-    "cdc": {"connector", "data"},
-    "log": {"protocol"},
-    "kafka": {"config", "net", "protocol"},
-    "coordinator": {"log", "net", "protocol"},
-    "broker": {"access", "coordinator", "log", "net", "protocol"},
-    "worker": {"access", "api", "cdc", "connector", "data", "kafka", "net", "transforms"},
-    "streams": {"access", "api", "cdc", "connector", "kafka", "net"},
-    "control": {"api", "cdc", "connector", "database", "destination", "kafka", "verify"},
-    "pipeline": {"api", "cdc", "connector", "control", "database", "http-sink", "verify"},
-    "reports": {"access", "api", "broker", "cdc", "connector", "control", "kafka", "log", "streams", "verify", "worker"},
-    "console": {"access", "api", "cdc", "connector", "control", "pipeline", "worker"},
+    "connect-data": {"config", "net"},
+    "connector": {"config", "connect-data", "protocol"},
+    "transforms": {"config", "connect-data"},
+    "cdc": {"connector", "connect-data"},
+    "storage": {"protocol"},
+    "kafka-client": {"config", "net", "protocol"},
+    "coordinator": {"storage", "net", "protocol"},
+    "broker": {"access", "coordinator", "storage", "net", "protocol"},
+    "worker": {"access", "api", "cdc", "connector", "connect-data", "kafka-client", "net", "transforms"},
+    "streams": {"access", "api", "cdc", "connector", "kafka-client", "net"},
+    "pipeline-traits": {"api", "cdc", "connector", "database", "sink-task", "kafka-client", "verify"},
+    "pipeline": {"api", "cdc", "connector", "pipeline-traits", "database", "http-sink", "verify"},
+    "reports": {"access", "api", "broker", "cdc", "connector", "pipeline-traits", "kafka-client", "storage", "streams", "verify", "worker"},
+    "console": {"access", "api", "cdc", "connector", "pipeline-traits", "pipeline", "worker"},
     "file": {"connector"},
     "oracle-driver": {"connector", "net", "oracle"},
     "database": {"connector", "net"},
-    "destination": {"cdc", "connector"},
-    "sql-sink": {"cdc", "connector", "control", "data", "database", "destination", "table-sink", "verify"},
-    "http-sink": {"cdc", "connector", "data", "net"},
-    "iceberg": {"cdc", "connector", "control", "data", "database", "destination", "net", "table-sink", "verify"},
-    "kafka-sink": {"cdc", "connector", "control", "data", "database", "destination", "kafka", "table-sink", "verify"},
-    "documents": {"cdc", "connector", "control", "destination", "http-sink", "kafka", "table-sink", "verify"},
-    **{store: {"cdc", "connector", "control", "destination", "net", "table-sink"} for store in KEYED_STORES},
-    "table-sink": {"cdc", "connector", "control", "destination", "net", "verify"},
+    "sink-task": {"cdc", "connector"},
+    "sql-sink": {"cdc", "connector", "pipeline-traits", "connect-data", "database", "sink-task", "keyed-sink", "verify"},
+    "http-sink": {"cdc", "connector", "connect-data", "net"},
+    "iceberg": {"cdc", "connector", "pipeline-traits", "connect-data", "database", "sink-task", "net", "keyed-sink", "verify"},
+    "kafka-sink": {"cdc", "connector", "pipeline-traits", "connect-data", "database", "sink-task", "kafka-client", "keyed-sink", "verify"},
+    "documents": {"cdc", "connector", "pipeline-traits", "sink-task", "http-sink", "kafka-client", "keyed-sink", "verify"},
+    **{store: {"cdc", "connector", "pipeline-traits", "sink-task", "net", "keyed-sink"} for store in KEYED_STORES},
+    "keyed-sink": {"cdc", "connector", "pipeline-traits", "sink-task", "net", "verify"},
     "verify": {"cdc", "connector", "database"},
     **{system: {"cdc", "connector", "database", "net"} for system in SYSTEMS},
 }
 TOP = "highwater"
 # What a crate's tests alone may use besides: the embedded log stands in for a cluster, and a test for one
 # that answers as it says; a simulated database stands in for Oracle, a simulated instance for ServiceNow.
-TESTS_MAY_USE = {"broker", "conformance", "log", "oracle-double", "oracle-driver", "oracle-sim", "protocol", "servicenow-sim", "test-broker", "testkit", "workspace-hack"}
+TESTS_MAY_USE = {"broker", "conformance", "storage", "oracle-double", "oracle-driver", "oracle-sim", "protocol", "servicenow-sim", "test-broker", "testkit", "workspace-hack"}
 # The plans of sources are tested with the real syntaxes of their URLs.
 TESTS_MAY_ALSO_USE = {"pipeline": SYSTEMS}
 
@@ -91,7 +91,7 @@ def graph(crates, top=TOP):
 
 def members():
     """Each crate with those of ours that it and its tests use."""
-    return {path.parent.name: edges(tomllib.loads(path.read_text())) for path in CRATES.glob("*/Cargo.toml")}
+    return {path.parent.name: edges(tomllib.loads(path.read_text())) for path in CRATES.rglob("Cargo.toml")}
 
 
 def edges(manifest):
@@ -153,7 +153,7 @@ def findings():
     yield from layers.findings(sources)
     yield from planner.findings(sources)
     yield from comments.findings(sources)
-    templates = {str(it.relative_to(REPOSITORY)): it.read_text() for it in CRATES.glob("*/templates/**/*.html")}
+    templates = {str(it.relative_to(REPOSITORY)): it.read_text() for it in CRATES.rglob("templates/**/*.html")}
     yield from message_searches.findings(sources | templates, message_searches.listed())
     yield from remedy_texts.findings(sources, remedy_texts.listed())
     yield from measure("files", {p: len(t.splitlines()) for p, t in sources.items()}, MEDIAN_FILE, LONGEST_FILE)

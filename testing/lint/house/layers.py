@@ -4,12 +4,12 @@ import re
 from collections.abc import Iterator, Mapping
 
 from testing.lint.house.folders import TEST_CODE
-from testing.lint.house.rust_source import bare
+from testing.lint.house.rust_source import bare, crate_folder
 
 # The layers of each folder, from the top. The modules of one layer must not use each other.
 LAYERS: Mapping[str, list[str]] = {
-    "crates/sql-sink/src": ["connector kind", "write checks", "definitions", "shared", "error"],
-    "crates/sql-sink/src/checks": [
+    "crates/destinations/sql-sink/src": ["connector kind", "write checks", "definitions", "shared", "error"],
+    "crates/destinations/sql-sink/src/checks": [
         "replication",
         "cutover",
         "verify",
@@ -18,7 +18,7 @@ LAYERS: Mapping[str, list[str]] = {
         "administration",
         "stored",
     ],
-    "crates/sql-sink/src/shared": ["target", "protection", "evolve", "sql", "record", "settings", "types"],
+    "crates/destinations/sql-sink/src/shared": ["target", "protection", "evolve", "sql", "record", "settings", "types"],
 }
 
 TEST_FILE = re.compile(r"/(tests|test_support)(/|\.rs$)")
@@ -55,7 +55,7 @@ def findings(sources: Mapping[str, str], layers: Mapping[str, list[str]] = LAYER
 
 def module_of(path: str) -> ModulePath:
     """Returns the module that a file defines, relative to its crate."""
-    parts = path.removesuffix(".rs").split("/")[3:]
+    parts = path.removesuffix(".rs").removeprefix(crate_folder(path)).split("/")[2:]
     return parts[:-1] if parts[-1] in ("mod", "lib") else parts
 
 

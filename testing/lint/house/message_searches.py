@@ -14,11 +14,11 @@ from functools import cache
 from pathlib import Path
 from typing import NamedTuple
 
-from testing.lint.house.rust_source import bare, closing, functions
+from testing.lint.house.rust_source import bare, closing, crate_folder, functions
 
 LIST = Path(__file__).with_suffix(".toml")
 
-PRODUCT_FILE = re.compile(r"crates/[^/]+/(?:src|templates)/")
+PRODUCT_FILE = re.compile(r"crates/.+?/(?:src|templates)/")
 TEST_FILE = re.compile(r"[/_](tests|fuzz)(/|\.rs$)")
 TEST_MODULE = re.compile(r"#\[cfg\(test\)\]\s*(?:#\[[^\]]*\]\s*)*(?:pub\S* )?mod \w+ \{")
 SEARCH = re.compile(
@@ -40,7 +40,7 @@ COMPARISON = re.compile(r" [!=]= ")
 FILTER = re.compile(rf"\|\s*(?:split|replace)\(\s*{LITERAL}")
 MACRO = re.compile(r"\{%-? macro (\w+)")
 # The file that writes and reads the phrases of remedies, and the form in which it defines one.
-PHRASES_FILE = "crates/connector/src/remedy/steps.rs"
+PHRASES_FILE = "crates/runtime/connector/src/remedy/steps.rs"
 ENCODING = re.compile(r"fn encoding\(.*?\n    \}", re.S)
 # Arguments that depend on no wording: none, a closure, one character, and the placeholder for a connector's name.
 WORDLESS = re.compile(r"[)|']|CONNECTOR_NAME\b")
@@ -51,11 +51,6 @@ class Search(NamedTuple):
 
     place: str
     line: int
-
-
-def crate(path: str) -> str:
-    """Returns the name of the crate that holds a file."""
-    return path.split("/")[1]
 
 
 @cache
@@ -119,7 +114,7 @@ def copied_phrases(product: Mapping[str, str]) -> Iterator[str]:
         start = '"' if phrase.endswith(":") else ""
         spelled = re.compile(start + r" (?:\\\n\s*)?".join(map(re.escape, phrase.split())))
         for path, text in product.items():
-            for copy in spelled.finditer(text) if crate(path) != crate(PHRASES_FILE) else ():
+            for copy in spelled.finditer(text) if crate_folder(path) != crate_folder(PHRASES_FILE) else ():
                 line = text[text.rfind("\n", 0, copy.start()) + 1 : copy.start()]
                 if "//" not in line and not TEST_MODULE.search(bare(text), 0, copy.start()):
                     number = text.count("\n", 0, copy.start()) + 1
@@ -136,8 +131,8 @@ def findings(sources: Mapping[str, str], permitted: Mapping[str, int]) -> Iterat
     product = {path: text for path, text in sources.items() if PRODUCT_FILE.match(path) and not TEST_FILE.search(path)}
     constants: defaultdict[str, dict[str, str]] = defaultdict(dict)
     for path, text in product.items():
-        constants[crate(path)].update(CONSTANT.findall(text))
-    found = [search for path, text in product.items() for search in searches(path, text, constants[crate(path)])]
+        constants[crate_folder(path)].update(CONSTANT.findall(text))
+    found = [it for path, text in product.items() for it in searches(path, text, constants[crate_folder(path)])]
     yield from copied_phrases(product)
     counts = Counter(search.place for search in found)
     for search in found:

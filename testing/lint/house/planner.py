@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from testing.lint.house.folders import TEST_CODE, imports
 from testing.lint.house.rust_source import OPAQUE, bare, functions
 
-ROOT = "crates/pipeline/src/"
+ROOT = "crates/control/pipeline/src/"
 # Each may use only those before it.
 STAGES = ("model", "plan", "observe", "execute", "recovery")
 CREATOR = "execute/connectors.rs"

@@ -25,7 +25,7 @@ RULES = {COMMAND: "remedy::Action", FLAG: "remedy::Choice"}
 
 # The types' own wordings, and the commands that never act on a pipeline file.
 EXEMPT = re.compile(
-    r"""crates/(?: connector/src/remedy/ | control/src/(?:choice|remedy)\.rs
+    r"""crates/(?: runtime/connector/src/remedy/ | control/pipeline-traits/src/(?:choice|remedy)\.rs
                  | highwater/src/cli/(?!pipelines/(?:pipeline|plans|promote|recover|restart|run)\.rs) )""",
     re.VERBOSE,
 )

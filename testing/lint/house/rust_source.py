@@ -65,3 +65,8 @@ def closing(code, opening):
         if depth == 0:
             return at
     raise ValueError("a brace that never closes")
+
+
+def crate_folder(path: str) -> str:
+    """Returns the folder of the crate that holds a file. Both paths are relative to the repository."""
+    return re.split(r"/(?:src|tests|examples|templates|build\.rs)\b", path, maxsplit=1)[0]

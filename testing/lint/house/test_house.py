@@ -10,10 +10,10 @@ from testing.lint.house.rust_source import functions
 
 class Graph(unittest.TestCase):
     def test_an_arrow_down_is_fine(self):
-        self.assertEqual(list(house.graph({"worker": ({"kafka"}, {"broker"})})), [])
+        self.assertEqual(list(house.graph({"worker": ({"kafka-client"}, {"broker"})})), [])
 
     def test_an_arrow_up_is_found(self):
-        (found,) = house.graph({"log": ({"broker"}, set())})
+        (found,) = house.graph({"storage": ({"broker"}, set())})
         self.assertIn("crate log uses broker", found)
 
     def test_an_arrow_aside_is_found_in_tests_too(self):
@@ -25,8 +25,8 @@ class Graph(unittest.TestCase):
         self.assertIn("attic", found)
 
     def test_names_of_other_people_are_no_edges(self):
-        manifest = {"dependencies": {"tokio": "1", "highwater-log": {}}, "dev-dependencies": {"proptest": "1"}}
-        self.assertEqual(house.edges(manifest), ({"log"}, set()))
+        manifest = {"dependencies": {"tokio": "1", "highwater-storage": {}}, "dev-dependencies": {"proptest": "1"}}
+        self.assertEqual(house.edges(manifest), ({"storage"}, set()))
 
 
 class Measures(unittest.TestCase):
@@ -43,7 +43,7 @@ class Measures(unittest.TestCase):
 
 class Words(unittest.TestCase):
     def test_an_empty_name_is_found(self):
-        self.assertEqual(len(list(house.names(["crates/log/src/utils.rs", "crates/log/src/partition/truncate.rs"]))), 1)
+        self.assertEqual(len(list(house.names(["crates/log/storage/src/utils.rs", "crates/log/storage/src/partition/truncate.rs"]))), 1)
 
     def test_an_allowance_wants_a_reason(self):
         text = '#[allow(dead_code)]\n#[allow(dead_code, reason = "kept for the shim")]\n'

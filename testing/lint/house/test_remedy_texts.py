@@ -4,7 +4,7 @@ import unittest
 
 from testing.lint.house import remedy_texts
 
-PATH = "crates/postgres/src/error.rs"
+PATH = "crates/sources/postgres/src/error.rs"
 PATCH = 'stop(code, format!("run highwater connector patch {name} a=b"))'
 
 

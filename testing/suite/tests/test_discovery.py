@@ -162,7 +162,7 @@ class Rust(Files):
         self.assertIn("because b exceeded its time limit", result.output)
 
     def test_every_file_of_a_test_program_is_compiled(self):
-        for root in [*REPOSITORY.glob("crates/*/tests/*/main.rs"), *REPOSITORY.glob("testing/*/*/tests/*/main.rs")]:
+        for root in [*REPOSITORY.glob("crates/**/tests/*/main.rs"), *REPOSITORY.glob("testing/*/*/tests/*/main.rs")]:
             for path in set(root.parent.rglob("*.rs")) - {root}:
                 module = path.parent if path.name == "mod.rs" else path.with_suffix("")
                 parents = [module.parent / "main.rs", module.parent / "mod.rs", module.parent.with_suffix(".rs")]

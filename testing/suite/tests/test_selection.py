@@ -87,7 +87,7 @@ class Repository(unittest.TestCase):
 
     def test_a_crate_builds_its_tests_that_need_no_server(self):
         self.assertEqual(self.built("check", crate="cdc"), {"cdc lib", "cdc test"})
-        for crate in ("postgres", "highwater-postgres", "crates/postgres/"):
+        for crate in ("postgres", "highwater-postgres", "crates/sources/postgres/"):
             self.assertEqual(self.built("check", crate=crate), {"postgres lib"})
         with self.assertRaisesRegex(ValueError, "there is no crate cbc; choose from .*cdc"):
             self.built("check", crate="cbc")
@@ -103,7 +103,7 @@ class Repository(unittest.TestCase):
                 self.built(**arguments)
 
     def test_a_part_builds_its_own_program(self):
-        self.assertEqual(self.built(parts=["cargo/log/model"]), {"log test"})
+        self.assertEqual(self.built(parts=["cargo/storage/model"]), {"log test"})
         self.assertEqual(self.built("lint"), set())
 
     def test_the_first_tier_needs_no_optional_package_or_server(self):

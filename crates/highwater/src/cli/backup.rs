@@ -10,10 +10,10 @@ use highwater_api::backup::{
     BackupRequest, BackupResult, CopyJob, JobState, RestoreRequest, RestoreResult,
 };
 use highwater_api::build;
-use highwater_control::error::{CommandError, blocking};
-use highwater_control::server::{decode, fetch};
-use highwater_control::text::or_dash;
-use highwater_log::{CopyError, CopyProgress, Log, LogConfig, Occupancy, RealFileSystem, look};
+use highwater_pipeline_traits::error::{CommandError, blocking};
+use highwater_pipeline_traits::server::{decode, fetch};
+use highwater_pipeline_traits::text::or_dash;
+use highwater_storage::{CopyError, CopyProgress, Log, LogConfig, Occupancy, RealFileSystem, look};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -62,7 +62,7 @@ pub(crate) async fn restore(arguments: &RestoreArguments) -> Result<Report, Comm
     let data_dir = arguments.data_dir.clone();
     let result = run_locally(move |progress| {
         let fs = Arc::new(RealFileSystem);
-        Ok(restored(&highwater_log::restore(fs, &dir, &data_dir, progress)?))
+        Ok(restored(&highwater_storage::restore(fs, &dir, &data_dir, progress)?))
     })
     .await?;
     let topics = result.topics.len();

@@ -2,7 +2,7 @@
 
 use clap::CommandFactory as _;
 use clap_complete::Shell;
-use highwater_control::error::CommandError;
+use highwater_pipeline_traits::error::CommandError;
 
 use super::args::Cli;
 use crate::output;

@@ -7,9 +7,9 @@ use highwater_api::delivery::{
     LetterResult, ReplayMethod,
 };
 use highwater_api::{Received, build};
-use highwater_control::error::{CommandError, Exit};
-use highwater_control::server::{fetch, own_path, post, url_flag, with_query};
-use highwater_control::text::{or_dash, safe};
+use highwater_pipeline_traits::error::{CommandError, Exit};
+use highwater_pipeline_traits::server::{fetch, own_path, post, url_flag, with_query};
+use highwater_pipeline_traits::text::{or_dash, safe};
 use serde_json::json;
 
 use super::api::Api;

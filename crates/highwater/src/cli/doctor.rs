@@ -4,9 +4,9 @@ use highwater_api::health::DoctorReport;
 use highwater_api::overview::ServerOverview;
 use highwater_broker::BrokerError;
 use highwater_connector::{Finding, Severity};
-use highwater_control::error::{CommandError, Exit};
-use highwater_control::server::{decode, fetch};
-use highwater_log::{Occupancy, RealFileSystem};
+use highwater_pipeline_traits::error::{CommandError, Exit};
+use highwater_pipeline_traits::server::{decode, fetch};
+use highwater_storage::{Occupancy, RealFileSystem};
 use serde_json::Value;
 
 use super::api::{Api, UNREACHABLE};
@@ -92,7 +92,7 @@ fn check_locally(url: &str, flags: &DoctorFlags) -> Vec<Finding> {
         return findings;
     }
 
-    let occupancy = highwater_log::look(&RealFileSystem, &settings.data_dir);
+    let occupancy = highwater_storage::look(&RealFileSystem, &settings.data_dir);
     let mut findings = vec![unreachable(url, &settings, matches!(occupancy, Ok(Occupancy::InUse)))];
     match occupancy {
         Ok(Occupancy::Missing) => {}

@@ -1,7 +1,7 @@
 //! `highwater explain CODE`: prints the page of an error code.
 
 use highwater_console::error_pages;
-use highwater_control::error::CommandError;
+use highwater_pipeline_traits::error::CommandError;
 use serde_json::json;
 
 use crate::output::{self, Output};

@@ -3,10 +3,10 @@
 use highwater_api::row_history::{EntryKind, HistoryEntry, KeyValue, RowHistory, RowHistoryQuery};
 use highwater_api::topics::{SourceTables, TableQuery};
 use highwater_api::{Received, build};
-use highwater_control::error::{CommandError, Exit};
-use highwater_control::server::{fetch, own_path, with_query};
-use highwater_control::text::printable;
-use highwater_control::units::grouped;
+use highwater_pipeline_traits::error::{CommandError, Exit};
+use highwater_pipeline_traits::server::{fetch, own_path, with_query};
+use highwater_pipeline_traits::text::printable;
+use highwater_pipeline_traits::units::grouped;
 use serde_json::Value;
 use tokio::signal::unix::{SignalKind, signal};
 

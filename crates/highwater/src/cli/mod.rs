@@ -30,7 +30,7 @@ pub(crate) mod usage;
 mod users;
 mod webhook;
 
-use highwater_control::error::CommandError;
+use highwater_pipeline_traits::error::CommandError;
 
 use crate::server::{self, Registry};
 use args::{Cli, Command};

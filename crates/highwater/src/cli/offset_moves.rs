@@ -8,9 +8,9 @@ use highwater_api::moves::{
 use highwater_api::problem::ErrorObject;
 use highwater_api::scalar::Text;
 use highwater_api::{Received, build};
-use highwater_control::error::{CommandError, Exit};
-use highwater_control::server::{fetch, own_path, post};
-use highwater_control::text::or_dash;
+use highwater_pipeline_traits::error::{CommandError, Exit};
+use highwater_pipeline_traits::server::{fetch, own_path, post};
+use highwater_pipeline_traits::text::or_dash;
 use serde_json::{Map, Value};
 
 use super::api::{Api, segment};

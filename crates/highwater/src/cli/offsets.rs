@@ -1,8 +1,8 @@
 //! The `highwater offsets` commands.
 
 use axum::http::Method;
-use highwater_control::error::{CommandError, Exit};
-use highwater_control::text::or_dash;
+use highwater_pipeline_traits::error::{CommandError, Exit};
+use highwater_pipeline_traits::text::or_dash;
 use serde_json::{Map, Value, json};
 
 use super::api::{Api, decode_or_default, segment};

@@ -2,8 +2,8 @@
 
 #[cfg(not(feature = "oracle"))]
 pub(super) mod oracle {
-    use highwater_control::error::CommandError;
-    use highwater_control::kind::internal::feature_error;
+    use highwater_pipeline_traits::error::CommandError;
+    use highwater_pipeline_traits::kind::internal::feature_error;
     use serde_json::{Map, Value};
 
     use crate::cli::args::Import;
@@ -24,8 +24,8 @@ pub(super) mod oracle {
 
 #[cfg(not(feature = "servicenow"))]
 pub(super) mod servicenow {
-    use highwater_control::error::CommandError;
-    use highwater_control::kind::internal::feature_error;
+    use highwater_pipeline_traits::error::CommandError;
+    use highwater_pipeline_traits::kind::internal::feature_error;
 
     use crate::cli::args::servicenow::ServiceNowCommand;
     use crate::output::Output;
@@ -44,7 +44,7 @@ pub(super) mod servicenow {
 pub(super) mod servicenow_snapshot {
     use std::marker::PhantomData;
 
-    use highwater_control::error::CommandError;
+    use highwater_pipeline_traits::error::CommandError;
     use serde_json::Value;
 
     use super::servicenow::error;

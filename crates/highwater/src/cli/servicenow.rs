@@ -10,7 +10,7 @@ use highwater_connector::{
     Config, ConfigDef, ConnectorError, ErrorKind, Problem, PropertyOutcome, SinkConnector as _,
     SourceConnector as _,
 };
-use highwater_control::error::{CommandError, Exit, listed};
+use highwater_pipeline_traits::error::{CommandError, Exit, listed};
 use highwater_servicenow::cutover::{Check, Report};
 use highwater_servicenow::{Instances, ServiceNowSink, ServiceNowSource, confluent};
 use serde_json::json;

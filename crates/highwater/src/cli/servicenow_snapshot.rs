@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use axum::http::Method;
 use highwater_api::internal::ConnectorState;
 use highwater_connector::Problem;
-use highwater_control::error::{CommandError, Exit, listed};
+use highwater_pipeline_traits::error::{CommandError, Exit, listed};
 use highwater_reports::internal::DetailedStatus;
 use highwater_servicenow::snapshot::{Request, Snapshots};
 use serde_json::{Value, json};

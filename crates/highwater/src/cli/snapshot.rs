@@ -8,9 +8,9 @@ use highwater_api::snapshots::{
     SnapshotAccepted, SnapshotProgress, SnapshotRequest, SnapshotState, TableSnapshot,
 };
 use highwater_api::{Received, build};
-use highwater_control::error::{CommandError, Exit};
-use highwater_control::server::{decode, fetch};
-use highwater_control::text::or_dash;
+use highwater_pipeline_traits::error::{CommandError, Exit};
+use highwater_pipeline_traits::server::{decode, fetch};
+use highwater_pipeline_traits::text::or_dash;
 use highwater_reports::internal::DetailedStatus;
 use serde_json::{Value, json};
 

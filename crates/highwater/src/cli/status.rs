@@ -11,10 +11,10 @@ use highwater_api::overview::{
 };
 use highwater_api::problem::ErrorObject;
 use highwater_api::streams::{ClientLag, StreamStatus};
-use highwater_control::error::{CommandError, Exit};
-use highwater_control::server::fetch;
-use highwater_control::text::{or_dash, safe};
-use highwater_control::units;
+use highwater_pipeline_traits::error::{CommandError, Exit};
+use highwater_pipeline_traits::server::fetch;
+use highwater_pipeline_traits::text::{or_dash, safe};
+use highwater_pipeline_traits::units;
 use highwater_reports::internal::pipeline_names;
 use serde_json::Value;
 

@@ -2,10 +2,10 @@
 
 use std::io::{IsTerminal as _, Write as _};
 
-use highwater_control::error::CommandError;
-use highwater_control::operator::{Event, Operator, Progress};
-use highwater_control::text::safe;
 use highwater_pipeline::capture::SECRET_VARIABLE;
+use highwater_pipeline_traits::error::CommandError;
+use highwater_pipeline_traits::operator::{Event, Operator, Progress};
+use highwater_pipeline_traits::text::safe;
 use highwater_verify::internal::WAITING_STEP;
 
 use super::args::pipeline::PipelineCommand;

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use highwater_connector::{Problem, PropertyOutcome, Translated, Translation};
-use highwater_control::error::{CommandError, Exit, listed};
+use highwater_pipeline_traits::error::{CommandError, Exit, listed};
 use serde_json::json;
 
 use crate::output::{self, Output};

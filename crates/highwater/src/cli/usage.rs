@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use clap::error::ErrorKind;
 use highwater_connector::{mask_connection_string, nearest};
-use highwater_control::error::CommandError;
+use highwater_pipeline_traits::error::CommandError;
 
 use crate::output::Output;
 

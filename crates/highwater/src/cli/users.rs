@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use highwater_access::{
     AccessError, Grant, Hash, Password, Role, Token, User, Users, UsersFile, Verifier, check_name,
 };
-use highwater_control::error::{CommandError, Exit};
+use highwater_pipeline_traits::error::{CommandError, Exit};
 use serde_json::{Value, json};
 
 use super::args::{

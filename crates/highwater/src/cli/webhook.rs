@@ -3,10 +3,10 @@
 use axum::http::Method;
 use highwater_api::Received;
 use highwater_api::delivery::{Attempt, Attempts};
-use highwater_control::error::CommandError;
-use highwater_control::server::{decode, fetch, own_path};
-use highwater_control::text::{or_dash, safe, shell_word};
 use highwater_pipeline::capture::{test_failure, test_webhook};
+use highwater_pipeline_traits::error::CommandError;
+use highwater_pipeline_traits::server::{decode, fetch, own_path};
+use highwater_pipeline_traits::text::{or_dash, safe, shell_word};
 use serde_json::{Value, json};
 
 use super::api::Api;

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use highwater_cdc::debezium::keys::{IGNORED, Ignored, RESTRICTED, Restricted, unimplemented};
 use highwater_connector::{ConfigKey, SinkConnector as _, SourceConnector as _};
-use highwater_log::{TOPIC_SETTINGS, TopicSetting};
+use highwater_storage::{TOPIC_SETTINGS, TopicSetting};
 use highwater_worker::{CLIENT_SETTINGS, ClientSettings, OverrideHandling};
 
 use super::key_tables::{IGNORED_PREFIX, defaults_table, group_names, is_listed, table, without};
@@ -213,7 +213,7 @@ fn configuration_reference_matches_the_code() {
     let sql_sink = highwater_sql_sink::SqlSinkConnector::new();
     let fresh = with_section(&fresh, "sql sink keys", &table(sql_sink.config().keys()));
     let allowed =
-        highwater_connector::AllowedPaths::new(highwater_control::host::ALLOWED_PATHS, []);
+        highwater_connector::AllowedPaths::new(highwater_pipeline_traits::host::ALLOWED_PATHS, []);
     let source = highwater_file::FileSourceConnector::new(allowed.clone());
     let instances = highwater_servicenow::Instances::new(allowed.clone());
     let reading = highwater_servicenow::ServiceNowSource::new(instances.clone());
@@ -248,8 +248,8 @@ fn configuration_reference_matches_the_code() {
 
 /// Lists the own keys of each cache and search store, and then those that they share.
 fn with_store_keys(page: &str) -> String {
+    use highwater_keyed_sink::kind::{StoreKind as _, definition};
     use highwater_redis_sink::RedisKind;
-    use highwater_table_sink::kind::{StoreKind as _, definition};
 
     let own = [
         RedisKind::PROFILE.keys,

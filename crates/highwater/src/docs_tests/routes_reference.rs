@@ -8,8 +8,13 @@ use highwater_api::routes::{PREFIX, ROUTES, Route};
 use super::reference::{holds, with_section};
 
 /// The folders below `crates` that define routes.
-const ROUTERS: [&str; 5] =
-    ["highwater/src/server", "pipeline/src/guided", "reports/src", "streams/src/api", "worker/src"];
+const ROUTERS: [&str; 5] = [
+    "highwater/src/server",
+    "control/pipeline/src/guided",
+    "control/reports/src",
+    "runtime/streams/src/api",
+    "runtime/worker/src",
+];
 
 fn crates() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")

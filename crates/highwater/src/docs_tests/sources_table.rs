@@ -26,7 +26,8 @@ fn the_reference_lists_what_each_source_supports() {
             source.exactly_once(&Config::default()) == ExactlyOnce::Supported,
         ];
         let cells = cells.map(|is_supported| if is_supported { "yes" } else { "no" }).join(" | ");
-        let is_real = schemes.iter().any(|name| crates.join(name).join("tests/real").is_dir());
+        let real_tests = |name| crates.join("sources").join(name).join("tests/real");
+        let is_real = schemes.iter().any(|name| real_tests(name).is_dir());
         let server = if is_real { "real servers" } else { "**only a simulator**" };
         Some(format!("| {} | {cells} | {server} |\n", kind.product()))
     };

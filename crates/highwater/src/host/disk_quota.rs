@@ -5,7 +5,7 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use highwater_documents::Folder;
-use highwater_log::Log;
+use highwater_storage::Log;
 
 use super::checks;
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use highwater_access::{Access, SubjectRules};
 use highwater_connector::{Config, ConfigKey, Finding, Importance, KeyType, Problem};
-use highwater_control::error::CommandError;
 use highwater_net::tls::{ServerTls, TlsFiles};
+use highwater_pipeline_traits::error::CommandError;
 
 use super::access::HttpAccess;
 use super::listener_tls::{self, Listener, ListenerTls};

@@ -6,8 +6,8 @@ use std::time::Duration;
 use highwater_access::{Mechanism, SubjectRules};
 use highwater_broker::{BrokerConfig, SaslSettings};
 use highwater_connector::{Config, ConfigKey, Finding, Importance, KeyType, Problem};
-use highwater_control::error::CommandError;
 use highwater_net::tls::TlsFiles;
+use highwater_pipeline_traits::error::CommandError;
 
 use super::listener_tls::{self, Listener, ListenerTls};
 use super::user_store::UserStore;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use highwater_access::SubjectRules;
 use highwater_connector::{Config, Finding, Problem, Severity};
-use highwater_control::error::CommandError;
 use highwater_net::tls::{ClientCertificates, ServerTls, TlsError, TlsFiles};
+use highwater_pipeline_traits::error::CommandError;
 use metrics::{Unit, describe_gauge, gauge};
 
 /// Time before a certificate expires at which the doctor starts to warn, in seconds.

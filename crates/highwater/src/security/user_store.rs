@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use highwater_access::{Access, AccessError, UsersFile};
 use highwater_connector::{Finding, Severity};
-use highwater_control::error::CommandError;
+use highwater_pipeline_traits::error::CommandError;
 use metrics::{describe_gauge, gauge};
 use tokio::sync::watch;
 

@@ -20,10 +20,10 @@ use highwater_api::backup::{
 };
 use highwater_api::build;
 use highwater_api::problem::ErrorObject;
-use highwater_control::cluster::time_text;
-use highwater_control::error::{CommandError, Exit};
-use highwater_log::{BackupSummary, CopyError, CopyProgress, Log, LogError, Restored};
+use highwater_pipeline_traits::cluster::time_text;
+use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_reports::response::http_error;
+use highwater_storage::{BackupSummary, CopyError, CopyProgress, Log, LogError, Restored};
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 

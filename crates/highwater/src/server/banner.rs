@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use highwater_log::Opening;
+use highwater_storage::Opening;
 
 use crate::output;
 

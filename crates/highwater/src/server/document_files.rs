@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use highwater_control::host::Host;
 use highwater_documents::{Folder, SETTING};
+use highwater_pipeline_traits::host::Host;
 use highwater_worker::Worker;
 
 const INTERVAL: Duration = Duration::from_secs(5);

@@ -9,9 +9,9 @@ use highwater_access::Access;
 use highwater_broker::{
     AutoCreate, Broker, BrokerConfig, BrokerError, Coordinator, Endpoint, Reach,
 };
-use highwater_control::error::{CommandError, Exit, blocking};
-use highwater_kafka::{Bootstrap, Mechanism, Password, Sasl, Security};
-use highwater_log::{Log, LogConfig, LogError, RealFileSystem};
+use highwater_kafka_client::{Bootstrap, Mechanism, Password, Sasl, Security};
+use highwater_pipeline_traits::error::{CommandError, Exit, blocking};
+use highwater_storage::{Log, LogConfig, LogError, RealFileSystem};
 
 use super::backup_jobs::BackupJobs;
 use super::http::{Gate, watched};

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use highwater_connector::{Finding, Severity};
-use highwater_control::cluster;
-use highwater_control::error::CommandError;
-use highwater_kafka::{Bootstrap, KafkaError};
+use highwater_kafka_client::{Bootstrap, KafkaError};
+use highwater_pipeline_traits::cluster;
+use highwater_pipeline_traits::error::CommandError;
 
 use super::readiness::Readiness;
 
@@ -59,7 +59,7 @@ pub(crate) async fn examine(bootstrap: &Bootstrap) -> Option<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use highwater_kafka::{Mechanism, Password, Sasl, Security, Tls};
+    use highwater_kafka_client::{Mechanism, Password, Sasl, Security, Tls};
 
     use super::*;
 

@@ -3,20 +3,20 @@
 use std::sync::Arc;
 
 use highwater_connector::AllowedPaths;
-use highwater_control::host::Host;
-use highwater_control::kind::internal::set_missing_features;
-use highwater_control::kind::{Kinds, TargetKind};
 use highwater_database::internal::{IamPolicy, set_iam_policy};
 use highwater_documents::DocumentWebhooks;
 #[cfg(any(feature = "meilisearch", feature = "opensearch", feature = "redis"))]
 use highwater_documents::Documents;
 use highwater_file::{FileSinkConnector, FileSourceConnector};
 use highwater_http_sink::HttpSink;
-use highwater_kafka::Bootstrap;
+use highwater_kafka_client::Bootstrap;
+#[cfg(any(feature = "meilisearch", feature = "opensearch", feature = "redis"))]
+use highwater_keyed_sink::kind::KeyedKind;
+use highwater_pipeline_traits::host::Host;
+use highwater_pipeline_traits::kind::internal::set_missing_features;
+use highwater_pipeline_traits::kind::{Kinds, TargetKind};
 use highwater_postgres::PostgresConnector;
 use highwater_sql_sink::{SqlKind, SqlSinkConnector};
-#[cfg(any(feature = "meilisearch", feature = "opensearch", feature = "redis"))]
-use highwater_table_sink::kind::KeyedKind;
 use highwater_worker::Plugin;
 
 use super::features::missing_features;

@@ -7,7 +7,7 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use highwater_api::build;
 use highwater_api::health::{ComponentReadiness, NotReady, Ready};
-use highwater_log::Opening;
+use highwater_storage::Opening;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 

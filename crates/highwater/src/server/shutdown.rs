@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use highwater_control::error::{CommandError, Exit};
+use highwater_pipeline_traits::error::{CommandError, Exit};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{Instant, timeout_at};
 

@@ -4,8 +4,8 @@
 //! installations in one topic, and an installation that has used that topic keeps it. Any other gets
 //! a topic of its own, whose existence records the choice for later starts and for other servers.
 
-use highwater_control::cluster::is_denied;
-use highwater_kafka::{Admin, Bootstrap, KafkaError, OffsetSpec, Reader};
+use highwater_kafka_client::{Admin, Bootstrap, KafkaError, OffsetSpec, Reader};
+use highwater_pipeline_traits::cluster::is_denied;
 use highwater_streams::internal::create_state_topic;
 
 const COMMON_TOPIC: &str = "highwater.streams";

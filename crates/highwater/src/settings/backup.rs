@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use highwater_connector::{Config, ConfigKey, Importance, KeyType, Problem};
-use highwater_log::ArchiveConfig;
+use highwater_storage::ArchiveConfig;
 
 const ARCHIVE_DIR: &str = "Folder to which closed segments of topics with highwater.archive=true are copied before retention or DeleteRecords deletes them. Created if missing; preferably on another volume. Deletion waits for the copy, unless the archive is failing and the log has reached log.total_max_bytes or the disk is full. Empty: nothing is archived.";
 const ARCHIVE_BY_DEFAULT: &str = "Whether topics that do not set highwater.archive are archived. Compacted topics are never archived.";

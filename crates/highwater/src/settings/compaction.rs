@@ -1,7 +1,7 @@
 //! The settings of compaction.
 
 use highwater_connector::{Config, ConfigKey, Importance, KeyType};
-use highwater_log::CompactionConfig;
+use highwater_storage::CompactionConfig;
 
 const INTERVAL: &str = "log.compaction_interval_ms";
 const BUFFER: &str = "log.compaction_buffer_bytes";

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use highwater_connector::{Config, ConfigKey, Importance, KeyType, Problem};
-use highwater_control::error::CommandError;
 use highwater_net::tls::{ClientTls, Pem, PemPlace};
+use highwater_pipeline_traits::error::CommandError;
 use highwater_worker::{Sharing, WorkerConfig};
 
 use crate::security::{FORWARD_USERS, origin_check};

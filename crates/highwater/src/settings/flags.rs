@@ -4,7 +4,7 @@ use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
-use highwater_control::host::Permission;
+use highwater_pipeline_traits::host::Permission;
 
 /// Flags of `highwater server`. Each overrides the configuration file.
 #[derive(Clone, Debug, Args, Default)]

@@ -21,14 +21,14 @@ use highwater_broker::CoordinatorConfig;
 use highwater_connector::{
     AllowedPaths, Config, ConfigDef, ConfigKey, Importance, KeyType, Problem, files,
 };
-use highwater_control::cluster;
-use highwater_control::error::CommandError;
-use highwater_control::host::{ALLOWED_ENV, ALLOWED_PATHS, Permission};
-use highwater_control::kind::Kinds;
 use highwater_http_sink::{ALLOWED_URLS, AllowedUrls};
-use highwater_kafka::Bootstrap;
-use highwater_log::{ArchiveConfig, CompactionConfig};
+use highwater_kafka_client::Bootstrap;
 use highwater_pipeline::internal::referenced_login;
+use highwater_pipeline_traits::cluster;
+use highwater_pipeline_traits::error::CommandError;
+use highwater_pipeline_traits::host::{ALLOWED_ENV, ALLOWED_PATHS, Permission};
+use highwater_pipeline_traits::kind::Kinds;
+use highwater_storage::{ArchiveConfig, CompactionConfig};
 use highwater_worker::internal::read_logins_with;
 use highwater_worker::{ExactlyOnceSupport, WorkerConfig};
 
@@ -186,7 +186,7 @@ const ALLOWED_PATHS_TEXT: &str = "Folders that file connectors and Iceberg sinks
 const ALLOWED_URLS_TEXT: &str = "URLs that webhooks may post to, such as https://app.example.com/hooks, and the catalogs, S3 servers and search servers that sinks may contact. An entry allows the URLs with its scheme, host and port whose path begins with its path segments. Kafka sinks need their brokers, as kafka://HOST:PORT or kafka://*.DOMAIN:PORT, and their registries and token endpoints. IAM logins to Amazon RDS need their databases, as rds://HOST:PORT or rds://*.DOMAIN:PORT, and their credential services. Redis sinks need the scheme, host and port of their URLs. Anyone who can create connectors can send requests to them from this server. Empty: none.";
 const MILLIS: KeyType = KeyType::Int { min: 1, max: i64::MAX };
 const CONNECTIONS: KeyType = KeyType::Int { min: 1, max: 1_000_000 };
-const PARTITIONS: KeyType = KeyType::Int { min: 1, max: highwater_log::MAX_PARTITIONS as i64 };
+const PARTITIONS: KeyType = KeyType::Int { min: 1, max: highwater_storage::MAX_PARTITIONS as i64 };
 
 /// Returns the definition of all server keys, in the order of the reference page.
 pub(crate) fn definition() -> ConfigDef {
@@ -603,11 +603,11 @@ fn check_ports(kafka: SocketAddr, http: SocketAddr) -> Result<(), CommandError> 
 }
 
 fn refused(place: &str, problems: &[Problem]) -> CommandError {
-    invalid(&format!("{place}: {}", highwater_control::error::listed(problems)))
+    invalid(&format!("{place}: {}", highwater_pipeline_traits::error::listed(problems)))
 }
 
 fn invalid(what: &str) -> CommandError {
-    CommandError::new(highwater_control::error::Exit::Usage, "SETTINGS_INVALID", what)
+    CommandError::new(highwater_pipeline_traits::error::Exit::Usage, "SETTINGS_INVALID", what)
         .kept("nothing was started")
         .remedy("correct the setting (docs/reference/configuration.md lists every key), then validate it with `highwater server --check`")
 }

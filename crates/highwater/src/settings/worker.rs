@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use highwater_connector::{AllowedPaths, Config, ConfigKey, Importance, KeyType, Problem};
-use highwater_control::host::{ALLOWED_ENV, ALLOWED_PATHS};
+use highwater_pipeline_traits::host::{ALLOWED_ENV, ALLOWED_PATHS};
 use highwater_worker::{
     ConverterSetting, DefaultConverters, Role, SecretProviders, TopicTracking, WorkerConfig,
 };

@@ -9,7 +9,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use highwater_connector::{Generation, HW_HEADER, Hw};
-use highwater_kafka::{Admin, NewTopic, OutgoingRecord, Reader, WriterSettings, at_least_once};
+use highwater_kafka_client::{
+    Admin, NewTopic, OutgoingRecord, Reader, WriterSettings, at_least_once,
+};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

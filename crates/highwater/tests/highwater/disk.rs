@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use highwater_kafka::{
+use highwater_kafka_client::{
     Admin, NewTopic, OutgoingRecord, Reader, Writer, WriterSettings, at_least_once,
 };
 use highwater_testkit::power_loss::Disk;
@@ -120,7 +120,7 @@ async fn follow(reader: Reader, topic: &'static str, time: Duration) -> Records 
 async fn read(kafka: &str) -> (Records, Vec<String>) {
     let (mut found, mut unread) = (Records::new(), Vec::new());
     for topic in TOPICS {
-        let mut each = |record: highwater_kafka::ReadRecord| {
+        let mut each = |record: highwater_kafka_client::ReadRecord| {
             found.insert((topic, record.offset), record.value.unwrap_or_default());
         };
         if let Err(error) = Reader::new(kafka).read_all(topic, 0, &mut each).await {

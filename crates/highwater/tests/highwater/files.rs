@@ -8,7 +8,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Output;
 
-use highwater_kafka::{ReadRecord, Reader};
+use highwater_kafka_client::{ReadRecord, Reader};
 use highwater_testkit::{WAIT_TIMEOUT, http, until};
 use serde_json::json;
 

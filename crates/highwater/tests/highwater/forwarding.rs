@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use highwater_kafka::{Pem, PemPlace, Tls};
+use highwater_kafka_client::{Pem, PemPlace, Tls};
 use highwater_testkit::{Authority, Deadline, HighwaterServer};
 use serde_json::{Value, json};
 

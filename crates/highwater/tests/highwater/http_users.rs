@@ -8,7 +8,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Output;
 
-use highwater_kafka::{Pem, PemPlace, Tls};
+use highwater_kafka_client::{Pem, PemPlace, Tls};
 use highwater_testkit::{Authority, Deadline};
 use serde_json::{Value, json};
 

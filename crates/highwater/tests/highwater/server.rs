@@ -451,14 +451,14 @@ fn exit_codes_identify_the_kind_of_failure() {
 
 /// Creates a topic with two partitions, with one record in the first and two in the second.
 async fn fill(kafka: &str) {
-    use highwater_kafka::{Admin, NewTopic, OutgoingRecord, Reader, WriterSettings};
+    use highwater_kafka_client::{Admin, NewTopic, OutgoingRecord, Reader, WriterSettings};
     let topic = NewTopic {
         partitions: 2,
         configs: [("retention.ms".to_owned(), "86400000".to_owned())].into(),
         ..NewTopic::of_one("shop.public.orders")
     };
     Admin::new(Reader::new(kafka)).create_durable_topic(&topic).await.unwrap();
-    let mut writer = highwater_kafka::at_least_once(&WriterSettings::new(kafka)).unwrap();
+    let mut writer = highwater_kafka_client::at_least_once(&WriterSettings::new(kafka)).unwrap();
     writer.begin().await.unwrap();
     for (partition, id) in [(0, 1), (1, 2), (1, 3)] {
         let hw = format!(r#"{{"v":1,"g":"000000000000000a","lane":"pg","pos":"0/{id}","i":0}}"#);

@@ -13,7 +13,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use highwater_kafka::{ReadRecord, Reader};
+use highwater_kafka_client::{ReadRecord, Reader};
 use highwater_testkit::{HighwaterServer, http, until};
 use serde_json::{Value, json};
 

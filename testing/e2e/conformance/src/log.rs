@@ -5,11 +5,11 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use highwater_connect_data::{JsonConverter, JsonOptions};
 use highwater_connector::{
     ConnectorError, LoggedRecord, OwnRecord, Position, RecordKind, SchemaAndValue, SideTopics,
     SourceItem, SourceOffset, SourceRecord, TableDescription, TaskStore, Topics,
 };
-use highwater_data::{JsonConverter, JsonOptions};
 use parking_lot::Mutex;
 
 use crate::event::{Delivered, Op, unqualified};

@@ -8,8 +8,8 @@ use highwater_connector::{
     AllowedPaths, Config, ConfigDef, ConfigKey, ConnectorError, ErrorKind, Importance, KeyType,
     Problem, SinkConnector, SinkTask, TopicPartition, WorkerOptions,
 };
-use highwater_destination::ApplyTask;
-use highwater_table_sink::keyed::{KeyedSink, KeyedStore as _, WRITE_MODE};
+use highwater_keyed_sink::keyed::{KeyedSink, KeyedStore as _, WRITE_MODE};
+use highwater_sink_task::ApplyTask;
 
 use crate::file::FILE_NAME;
 use crate::store::{JsonStore, Result};

@@ -4,13 +4,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use highwater_connector::SinkConnector;
-use highwater_control::error::CommandError;
-use highwater_control::host::{Host, Permission};
-use highwater_control::kind::{
+use highwater_keyed_sink::keyed::{KeyedCopies, KeyedReader, Table};
+use highwater_pipeline_traits::error::CommandError;
+use highwater_pipeline_traits::host::{Host, Permission};
+use highwater_pipeline_traits::kind::{
     Field, Form, Location, Place, Settings, Target, TargetKind, Verifier, literal_setting, setting,
 };
-use highwater_control::operator::Operator;
-use highwater_table_sink::keyed::{KeyedCopies, KeyedReader, Table};
+use highwater_pipeline_traits::operator::Operator;
 
 use crate::connector::{CLASS, FOLDER, JsonSink};
 use crate::file::{self, FILE_NAME};

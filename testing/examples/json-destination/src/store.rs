@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 
 use async_trait::async_trait;
 use highwater_connector::ConnectorError;
-use highwater_destination::ErrorCodes;
-use highwater_table_sink::keyed::{
+use highwater_keyed_sink::keyed::{
     Address, Field, IdFormat, IdPage, KeyedStore, Rejection, Space, Table, Write,
 };
+use highwater_sink_task::ErrorCodes;
 use serde_json::value::RawValue;
 use uuid::Uuid;
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use highwater_broker::{Broker, BrokerConfig, Coordinator, CoordinatorConfig};
-use highwater_log::{FileSystem, Log, LogConfig, LogError, RealFileSystem};
+use highwater_storage::{FileSystem, Log, LogConfig, LogError, RealFileSystem};
 
 /// The longest wait for a stopped broker's tasks to release the log.
 const UNLOCK_TIMEOUT: Duration = Duration::from_secs(30);

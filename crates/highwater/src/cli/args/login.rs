@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use axum::http::HeaderValue;
 use clap::Args;
 use highwater_access::{Authorization, Password};
-use highwater_control::error::CommandError;
 use highwater_net::tls::{ClientTls, Pem, PemPlace};
+use highwater_pipeline_traits::error::CommandError;
 
 /// Maximum size of a password or token file, in bytes.
 const MAX_SECRET_BYTES: u64 = 64 << 10;

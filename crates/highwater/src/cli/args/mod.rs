@@ -18,7 +18,7 @@ use std::path::PathBuf;
 
 use clap::parser::ValueSource;
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
-use highwater_control::server::DEFAULT_URL;
+use highwater_pipeline_traits::server::DEFAULT_URL;
 use jiff::{Span, SpanRelativeTo};
 
 use crate::output::Output;

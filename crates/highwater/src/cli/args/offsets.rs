@@ -1,7 +1,7 @@
 //! The arguments of `highwater offsets`.
 
 use clap::{ArgGroup, Args, Subcommand};
-use highwater_control::error::CommandError;
+use highwater_pipeline_traits::error::CommandError;
 
 use super::oracle::ToScn;
 

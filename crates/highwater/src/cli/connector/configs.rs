@@ -5,12 +5,12 @@ use std::path::Path;
 
 use axum::http::Method;
 use highwater_connector::files;
-use highwater_control::error::CommandError;
-use highwater_control::server::configs::{check, patched, reconfigure};
-use highwater_control::server::findings::prerequisites;
-use highwater_control::server::status::failure;
-use highwater_control::server::watch::Watch;
-use highwater_control::text::or_dash;
+use highwater_pipeline_traits::error::CommandError;
+use highwater_pipeline_traits::server::configs::{check, patched, reconfigure};
+use highwater_pipeline_traits::server::findings::prerequisites;
+use highwater_pipeline_traits::server::status::failure;
+use highwater_pipeline_traits::server::watch::Watch;
+use highwater_pipeline_traits::text::or_dash;
 use highwater_worker::Declaration;
 use serde_json::{Value, json};
 
@@ -185,7 +185,7 @@ pub(crate) fn read(file: &Path) -> Result<String, CommandError> {
 
 #[cfg(test)]
 mod tests {
-    use highwater_control::error::Exit;
+    use highwater_pipeline_traits::error::Exit;
 
     use super::*;
 

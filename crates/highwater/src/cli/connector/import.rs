@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 
 use axum::http::Method;
 use highwater_api::Received;
-use highwater_control::error::{CommandError, Exit};
-use highwater_control::server::configs::{check, patched};
-use highwater_control::server::findings::prerequisites;
-use highwater_control::server::status::failure;
-use highwater_control::server::watch::resume;
+use highwater_pipeline_traits::error::{CommandError, Exit};
+use highwater_pipeline_traits::server::configs::{check, patched};
+use highwater_pipeline_traits::server::findings::prerequisites;
+use highwater_pipeline_traits::server::status::failure;
+use highwater_pipeline_traits::server::watch::resume;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 
 use highwater_connector::{Problem, PropertyOutcome};
-use highwater_control::error::{CommandError, Exit, listed};
-use highwater_control::server::configs::patched;
 use highwater_oracle::translation::{TranslationOptions, translate};
+use highwater_pipeline_traits::error::{CommandError, Exit, listed};
+use highwater_pipeline_traits::server::configs::patched;
 use serde_json::{Map, Value};
 
 use crate::cli::args::Import;

@@ -14,9 +14,9 @@ use std::time::{Duration, Instant};
 use axum::http::Method;
 use highwater_api::Received;
 use highwater_api::internal::ConnectorState;
-use highwater_control::error::CommandError;
-use highwater_control::server::watch::{Watch, resume};
-use highwater_control::text::or_dash;
+use highwater_pipeline_traits::error::CommandError;
+use highwater_pipeline_traits::server::watch::{Watch, resume};
+use highwater_pipeline_traits::text::or_dash;
 use highwater_reports::internal::{ConnectorPart, DetailedStatus, SourceHold};
 use serde_json::{Value, json};
 

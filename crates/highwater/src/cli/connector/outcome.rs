@@ -1,9 +1,9 @@
 //! Reports whether the tasks that a command has started run.
 
-use highwater_control::error::CommandError;
-use highwater_control::server::status::{doing, failure, warnings};
-use highwater_control::server::watch::Watch;
-use highwater_control::text::or_dash;
+use highwater_pipeline_traits::error::CommandError;
+use highwater_pipeline_traits::server::status::{doing, failure, warnings};
+use highwater_pipeline_traits::server::watch::Watch;
+use highwater_pipeline_traits::text::or_dash;
 use highwater_reports::internal::DetailedStatus;
 use serde_json::{Value, json};
 

@@ -5,8 +5,8 @@ use axum::http::Method;
 use highwater_cdc::skip::{SKIP_ROWS, SkipList};
 use highwater_connector::remedy::{Action, actions};
 use highwater_connector::text::{ROW_DATA_HIDDEN, show_row_data};
-use highwater_control::error::{CommandError, Exit};
-use highwater_control::server::configs::reconfigure;
+use highwater_pipeline_traits::error::{CommandError, Exit};
+use highwater_pipeline_traits::server::configs::reconfigure;
 use serde_json::json;
 
 use super::outcome::report;

@@ -2,8 +2,8 @@
 //! `highwater oracle resnapshot` and `signal`. The server validates and applies them.
 
 use axum::http::Method;
-use highwater_control::error::CommandError;
-use highwater_control::text::or_dash;
+use highwater_pipeline_traits::error::CommandError;
+use highwater_pipeline_traits::text::or_dash;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};

@@ -3,8 +3,8 @@
 
 use std::io::{self, BufRead, Read as _};
 
-use highwater_control::error::{CommandError, Exit};
 use highwater_oracle::statement::{Quoting, decode_line};
+use highwater_pipeline_traits::error::{CommandError, Exit};
 
 use crate::cli::args::oracle::QuotingArgument;
 use crate::output;

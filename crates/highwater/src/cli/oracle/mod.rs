@@ -9,7 +9,7 @@ mod setup;
 #[cfg(feature = "oracle")]
 mod translate;
 
-use highwater_control::error::CommandError;
+use highwater_pipeline_traits::error::CommandError;
 
 use super::api::Api;
 use super::args::Cli;

@@ -1,7 +1,7 @@
 //! Reports of an Oracle source: `highwater oracle transactions`, `journal inspect` and `redo-profile`.
 
-use highwater_control::error::{CommandError, Exit};
-use highwater_control::text::or_dash;
+use highwater_pipeline_traits::error::{CommandError, Exit};
+use highwater_pipeline_traits::text::or_dash;
 use highwater_reports::internal::{ConnectorPart, ReportedError};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};

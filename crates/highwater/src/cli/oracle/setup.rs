@@ -4,11 +4,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use highwater_connector::{ConnectorError, Finding, Problem};
-use highwater_control::error::{CommandError, listed};
 use highwater_oracle::mining::MiningError;
 use highwater_oracle::settings::{Settings, definition, own_properties};
 use highwater_oracle::{OracleError, Sessions as _, try_first_start};
 use highwater_oracle_driver::{Driver, Platform, Setup};
+use highwater_pipeline_traits::error::{CommandError, listed};
 
 use crate::cli::args::oracle::{PlatformArgument, SetupSql};
 use crate::cli::connector::configs::{declared, default_connector_name};

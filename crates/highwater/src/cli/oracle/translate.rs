@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use highwater_control::error::CommandError;
 use highwater_oracle::translation::{TranslationOptions, refused, translate};
+use highwater_pipeline_traits::error::CommandError;
 use serde_json::Value;
 
 use crate::cli::args::oracle::Translate;

@@ -1,7 +1,7 @@
 //! `highwater allow-overwrite`: lets one pipeline replace the rows of a protected database.
 
-use highwater_control::error::CommandError;
-use highwater_control::text::safe;
+use highwater_pipeline_traits::error::CommandError;
+use highwater_pipeline_traits::text::safe;
 use serde_json::json;
 
 use crate::cli::args::Cli;

@@ -2,12 +2,12 @@
 
 use std::collections::HashSet;
 
-use highwater_control::endpoint::iam_permissions;
-use highwater_control::error::CommandError;
-use highwater_control::server::configs::patched;
 use highwater_pipeline::capture::{Attachment, Capture, WebhookRequest};
 use highwater_pipeline::lifecycle::recovery::wait_for_automatic;
 use highwater_pipeline::source::SourceRequest;
+use highwater_pipeline_traits::endpoint::iam_permissions;
+use highwater_pipeline_traits::error::CommandError;
+use highwater_pipeline_traits::server::configs::patched;
 use serde_json::Value;
 
 use super::follow;

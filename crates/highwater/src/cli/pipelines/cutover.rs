@@ -8,16 +8,16 @@ use std::path::Path;
 
 use highwater_api::build;
 use highwater_api::cutover::{CutoverStage, CutoverState};
-use highwater_control::endpoint::{Endpoint, iam_permissions};
-use highwater_control::error::{CommandError, Exit};
-use highwater_control::host::Permission;
-use highwater_control::kind::CutoverLog;
-use highwater_control::remedy::RETRY;
-use highwater_control::server::Server;
-use highwater_control::text::{indented, safe};
-use highwater_control::units::duration;
 use highwater_pipeline::cutover::{Cutover, CutoverOptions, CutoverReport, FallbackReport};
 use highwater_pipeline::internal::{CutoverEnds, refuse_by_hand};
+use highwater_pipeline_traits::endpoint::{Endpoint, iam_permissions};
+use highwater_pipeline_traits::error::{CommandError, Exit};
+use highwater_pipeline_traits::host::Permission;
+use highwater_pipeline_traits::kind::CutoverLog;
+use highwater_pipeline_traits::remedy::RETRY;
+use highwater_pipeline_traits::server::Server;
+use highwater_pipeline_traits::text::{indented, safe};
+use highwater_pipeline_traits::units::duration;
 use serde_json::json;
 
 use super::foreground::with_server;

@@ -1,9 +1,9 @@
 //! Finds the server of a command, or runs one in its process.
 
 use axum::http::Method;
-use highwater_control::error::CommandError;
-use highwater_control::host::Permission;
-use highwater_control::server::DEFAULT_URL;
+use highwater_pipeline_traits::error::CommandError;
+use highwater_pipeline_traits::host::Permission;
+use highwater_pipeline_traits::server::DEFAULT_URL;
 use serde_json::Value;
 
 use crate::cli::api::{Api, is_refused};

@@ -9,13 +9,13 @@ use highwater_api::lifecycle::{
 use highwater_api::overview::ConcernKind;
 use highwater_api::repair::RepairPlan;
 use highwater_api::warnings::{AcknowledgeRequest, Acknowledgement, AcknowledgementList};
-use highwater_control::error::{CommandError, Exit, OUTPUT_CLOSED};
-use highwater_control::operator::Operator as _;
-use highwater_control::server::{Server, fetch, post, url_flag};
-use highwater_control::text::{columns, facts, or_dash, safe, shell_word};
 use highwater_pipeline::file::JSON_SCHEMA;
 use highwater_pipeline::lifecycle::{self, NOT_FOUND, PIPELINES, UNCONFIRMED, Verified, route};
 use highwater_pipeline::repair::REFUSED;
+use highwater_pipeline_traits::error::{CommandError, Exit, OUTPUT_CLOSED};
+use highwater_pipeline_traits::operator::Operator as _;
+use highwater_pipeline_traits::server::{Server, fetch, post, url_flag};
+use highwater_pipeline_traits::text::{columns, facts, or_dash, safe, shell_word};
 use highwater_reports::internal::FileTerms;
 use serde_json::{Value, json};
 

@@ -7,13 +7,13 @@ use std::time::Duration;
 use highwater_api::build;
 use highwater_api::lifecycle::{Effect, FileRequest, PipelinePlan, PlanState, PlanStep};
 use highwater_api::overview::{ConnectorHealth, ConnectorOverview};
-use highwater_control::error::{CommandError, Exit};
-use highwater_control::operator::Operator as _;
-use highwater_control::server::{Server, fetch, own_path, post};
-use highwater_control::text::{columns, facts, safe};
 use highwater_pipeline::file::PipelineSpec;
 use highwater_pipeline::lifecycle::{PIPELINES, UNCONFIRMED};
 use highwater_pipeline::source::internal::{consents_to_identity, may_lack_identity};
+use highwater_pipeline_traits::error::{CommandError, Exit};
+use highwater_pipeline_traits::operator::Operator as _;
+use highwater_pipeline_traits::server::{Server, fetch, own_path, post};
+use highwater_pipeline_traits::text::{columns, facts, safe};
 use serde::Serialize;
 
 use crate::cli::connector::configs::read;

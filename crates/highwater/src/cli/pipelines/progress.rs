@@ -5,16 +5,16 @@ use std::io::IsTerminal as _;
 use std::time::{Duration, Instant};
 
 use highwater_api::internal::ConnectorState;
-use highwater_control::connector::Connectors;
-use highwater_control::error::CommandError;
-use highwater_control::server::Server as _;
-use highwater_control::text::printable;
-use highwater_control::units::{self, grouped};
 use highwater_pipeline::replicate::{
     FirstCopy, finished_snapshot_warnings, progress_of, warn_of_skipped,
 };
 use highwater_pipeline::source::report_new_warnings;
 use highwater_pipeline::waiting::POLL_INTERVAL;
+use highwater_pipeline_traits::connector::Connectors;
+use highwater_pipeline_traits::error::CommandError;
+use highwater_pipeline_traits::server::Server as _;
+use highwater_pipeline_traits::text::printable;
+use highwater_pipeline_traits::units::{self, grouped};
 use serde::Deserialize;
 
 use super::follow::supervise;

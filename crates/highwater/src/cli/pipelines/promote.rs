@@ -1,11 +1,11 @@
 //! `highwater pipeline promote`: hands a copy over to applications.
 
 use highwater_api::build;
-use highwater_control::error::CommandError;
-use highwater_control::kind::CutoverLog;
-use highwater_control::text::safe;
 use highwater_pipeline::cutover::CutoverOptions;
 use highwater_pipeline::internal::PromotedCopy;
+use highwater_pipeline_traits::error::CommandError;
+use highwater_pipeline_traits::kind::CutoverLog;
+use highwater_pipeline_traits::text::safe;
 use serde_json::json;
 
 use super::cutover::add_passwords_of_file;

@@ -2,10 +2,10 @@
 
 use highwater_api::lifecycle::{FileRequest, PipelinePlan, PipelineStatus};
 use highwater_api::repair::RebuildStatus;
-use highwater_control::error::{CommandError, Exit};
-use highwater_control::server::{Server, existing, fetch, own_path, path};
-use highwater_control::text::{safe, shell_word};
 use highwater_pipeline::lifecycle::{self, UNCONFIRMED, recovery, route};
+use highwater_pipeline_traits::error::{CommandError, Exit};
+use highwater_pipeline_traits::server::{Server, existing, fetch, own_path, path};
+use highwater_pipeline_traits::text::{safe, shell_word};
 use serde_json::json;
 
 use super::{pipeline, plans};

@@ -1,14 +1,14 @@
 //! `highwater replicate`: starts a source connector and a sink, and prints their progress.
 
-use highwater_control::connector::Connectors;
-use highwater_control::endpoint::iam_permissions;
-use highwater_control::error::{CommandError, Exit};
-use highwater_control::kind::{ReplicateOptions, SchemaLevel};
-use highwater_control::remedy::RETRY;
-use highwater_control::server::configs::patched;
 use highwater_pipeline::lifecycle::recovery;
 use highwater_pipeline::replicate::Replication;
 use highwater_pipeline::source::SourceRequest;
+use highwater_pipeline_traits::connector::Connectors;
+use highwater_pipeline_traits::endpoint::iam_permissions;
+use highwater_pipeline_traits::error::{CommandError, Exit};
+use highwater_pipeline_traits::kind::{ReplicateOptions, SchemaLevel};
+use highwater_pipeline_traits::remedy::RETRY;
+use highwater_pipeline_traits::server::configs::patched;
 
 use super::foreground::with_server;
 use super::{progress, recover};

@@ -2,14 +2,14 @@
 
 use highwater_api::internal::ConnectorState;
 use highwater_api::lifecycle::{PartStatus, PipelineStatus};
-use highwater_control::error::{CommandError, Exit};
-use highwater_control::internal::Client;
-use highwater_control::remedy::RETRY;
-use highwater_control::server::fetch;
-use highwater_control::server::status::failure;
-use highwater_control::server::watch::Watch;
-use highwater_control::text::safe;
 use highwater_pipeline::lifecycle::{NOT_FOUND, route};
+use highwater_pipeline_traits::error::{CommandError, Exit};
+use highwater_pipeline_traits::internal::Client;
+use highwater_pipeline_traits::remedy::RETRY;
+use highwater_pipeline_traits::server::fetch;
+use highwater_pipeline_traits::server::status::failure;
+use highwater_pipeline_traits::server::watch::Watch;
+use highwater_pipeline_traits::text::safe;
 use highwater_reports::internal::ConnectorPart;
 use serde_json::{Value, json};
 

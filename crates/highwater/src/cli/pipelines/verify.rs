@@ -1,9 +1,9 @@
 //! `highwater verify`: compares a source with its copy, and prints the keys that differ.
 
-use highwater_control::error::{CommandError, OUTPUT_CLOSED};
-use highwater_control::kind::VerifyOptions;
-use highwater_control::server::configs::patched;
 use highwater_pipeline::verify::Verification;
+use highwater_pipeline_traits::error::{CommandError, OUTPUT_CLOSED};
+use highwater_pipeline_traits::kind::VerifyOptions;
+use highwater_pipeline_traits::server::configs::patched;
 use highwater_verify::{CopyOptions, Options};
 
 use crate::cli::api::Api;

@@ -8,9 +8,9 @@ mod text;
 
 use axum::http::Method;
 use highwater_api::streams::{StreamStatus, TrailOffsets};
-use highwater_control::error::CommandError;
-use highwater_control::server::{decode, stream_path};
-use highwater_control::text::or_dash;
+use highwater_pipeline_traits::error::CommandError;
+use highwater_pipeline_traits::server::{decode, stream_path};
+use highwater_pipeline_traits::text::or_dash;
 use serde_json::{Map, Value, json};
 
 use self::answers::{
@@ -352,7 +352,7 @@ mod tests {
         for flags in [&["--trail", "shop", "--set", "x"], &["--trail", "a", "--set", ".=1"]] {
             assert_eq!(
                 body(flags).unwrap_err().exit,
-                highwater_control::error::Exit::Usage,
+                highwater_pipeline_traits::error::Exit::Usage,
                 "{flags:?}"
             );
         }

@@ -6,8 +6,8 @@
 //! After an outage of length H, a consumer needs H·r/(1−r) to catch up. Here r is the source's
 //! write rate divided by the consumer's read rate.
 
-use highwater_control::error::CommandError;
-use highwater_control::server::fetch;
+use highwater_pipeline_traits::error::CommandError;
+use highwater_pipeline_traits::server::fetch;
 use highwater_streams::Retention;
 use jiff::SignedDuration;
 use serde::Serialize;

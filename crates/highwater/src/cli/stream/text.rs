@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use highwater_control::text::{or_dash, printable};
+use highwater_pipeline_traits::text::{or_dash, printable};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 

@@ -1,7 +1,7 @@
 //! Chooses the brokers of a `topic` command: those of `--bootstrap`, or of the server at `--url`.
 
-use highwater_control::cluster::{Cluster, bootstrap, of_server};
-use highwater_control::error::CommandError;
+use highwater_pipeline_traits::cluster::{Cluster, bootstrap, of_server};
+use highwater_pipeline_traits::error::CommandError;
 
 use crate::cli::api::Api;
 use crate::cli::args::{Cli, TopicArguments};

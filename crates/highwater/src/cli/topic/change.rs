@@ -1,9 +1,11 @@
 //! `highwater topic create`, `set`, `delete`, `hold` and `release`.
 
-use highwater_control::cluster::{Cluster, change_failure, failure, topic_missing};
-use highwater_control::error::{CommandError, Exit};
-use highwater_kafka::{ErrorCode, KafkaError, NewTopic, OffsetSpec, SettingChange, TopicSetting};
-use highwater_log::HOLD_PREFIX;
+use highwater_kafka_client::{
+    ErrorCode, KafkaError, NewTopic, OffsetSpec, SettingChange, TopicSetting,
+};
+use highwater_pipeline_traits::cluster::{Cluster, change_failure, failure, topic_missing};
+use highwater_pipeline_traits::error::{CommandError, Exit};
+use highwater_storage::HOLD_PREFIX;
 use serde_json::json;
 
 use super::{is_internal, owner};

@@ -7,13 +7,13 @@ mod read;
 use std::collections::HashMap;
 
 use futures_util::{StreamExt, stream};
-use highwater_control::cluster::{Cluster, failure, offset_spec, time_text};
-use highwater_control::error::CommandError;
-use highwater_kafka::{
+use highwater_kafka_client::{
     KafkaError, ListedOffset, OffsetSpec, PartitionDescription, ReadRecord, TopicDescription,
     TopicSetting, Watermarks,
 };
-use highwater_log::HOLD_PREFIX;
+use highwater_pipeline_traits::cluster::{Cluster, failure, offset_spec, time_text};
+use highwater_pipeline_traits::error::CommandError;
+use highwater_storage::HOLD_PREFIX;
 use serde_json::{Value, json};
 
 use super::args::{Cli, TopicArguments, TopicCommand};
@@ -338,8 +338,7 @@ fn found_json((partition, found): &OffsetLookup) -> Value {
         "leader_epoch": listed.and_then(|found| found.leader_epoch),
     });
     if let Err(error) = found {
-        document["error"] =
-            json!({"code": highwater_control::cluster::code(error), "what": error.to_string()});
+        document["error"] = json!({"code": highwater_pipeline_traits::cluster::code(error), "what": error.to_string()});
     }
     document
 }

@@ -2,9 +2,9 @@
 
 use futures_util::FutureExt;
 use futures_util::future::select_all;
-use highwater_control::cluster::{Cluster, offset_spec};
-use highwater_control::error::{CommandError, Exit};
-use highwater_kafka::{OffsetSpec, Watermarks};
+use highwater_kafka_client::{OffsetSpec, Watermarks};
+use highwater_pipeline_traits::cluster::{Cluster, offset_spec};
+use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_reports::record_text;
 use tokio::sync::watch;
 

@@ -2,7 +2,7 @@
 
 use highwater_api::overview::{Condition, PipelineOverview};
 use highwater_connector::{Finding, Severity};
-use highwater_control::text::shell_word;
+use highwater_pipeline_traits::text::shell_word;
 use highwater_reports::internal::pipeline_names;
 
 /// Adds a finding for each pipeline that is not running. It is never an error, because the

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use highwater_api::overview::{ConcernKind, PipelineOverview};
 use highwater_connector::{Finding, Severity};
-use highwater_control::kind::Kinds;
+use highwater_pipeline_traits::kind::Kinds;
 use highwater_worker::Worker;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;

@@ -3,8 +3,8 @@
 
 use std::path::{Path, PathBuf};
 
-use highwater_control::host::ALLOWED_PATHS;
-use highwater_kafka::Bootstrap;
+use highwater_kafka_client::Bootstrap;
+use highwater_pipeline_traits::host::ALLOWED_PATHS;
 use highwater_worker::internal::check_files_without;
 
 use crate::server::features::missing_features;

@@ -3,10 +3,10 @@ use std::sync::Arc;
 
 use highwater_connector::internal::{ClassNames, FEATURE_MISSING, MissingClass};
 use highwater_connector::{AllowedPaths, ConfigDef, KeyType};
-use highwater_control::host::Host;
-use highwater_control::kind::Kinds;
-use highwater_control::kind::internal::{require_class, set_missing_features};
-use highwater_kafka::Bootstrap;
+use highwater_kafka_client::Bootstrap;
+use highwater_pipeline_traits::host::Host;
+use highwater_pipeline_traits::kind::Kinds;
+use highwater_pipeline_traits::kind::internal::{require_class, set_missing_features};
 use highwater_postgres::PostgresConnector;
 use highwater_sql_sink::SqlKind;
 use highwater_worker::Plugin;

@@ -8,9 +8,9 @@ use axum::extract::{FromRequestParts, Request};
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use highwater_access::{Access, Principal, Session};
-use highwater_control::error::{CommandError, not_done};
-use highwater_control::operator::Operator;
-use highwater_control::server::{Server, refusal};
+use highwater_pipeline_traits::error::{CommandError, not_done};
+use highwater_pipeline_traits::operator::Operator;
+use highwater_pipeline_traits::server::{Server, refusal};
 use serde_json::Value;
 use tower_service::Service as _;
 

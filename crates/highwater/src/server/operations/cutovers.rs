@@ -9,8 +9,8 @@ use axum::response::Response;
 use axum::routing::get;
 use highwater_api::build;
 use highwater_api::lifecycle::{CutoverList, RecordedCutover};
-use highwater_control::error::{CommandError, not_done};
 use highwater_pipeline::lifecycle::Notes;
+use highwater_pipeline_traits::error::{CommandError, not_done};
 use serde_json::json;
 
 use super::Operations;

@@ -14,14 +14,14 @@ use futures_util::stream::FuturesUnordered;
 use highwater_api::build;
 use highwater_api::lifecycle::{FileRequest, PipelinePlan, PlanState};
 use highwater_connector::{Finding, Severity};
-use highwater_control::error::{CommandError, Exit};
-use highwater_control::server::{Server, post, url_flag};
-use highwater_control::text::shell_word;
 use highwater_pipeline::file::{MISTAKE, PipelineSpec};
 use highwater_pipeline::internal::{
     file_progress, held, interrupt_change, pipelines_of_file, report_file,
 };
 use highwater_pipeline::lifecycle::{PIPELINES, UNCONFIRMED, applied_files};
+use highwater_pipeline_traits::error::{CommandError, Exit};
+use highwater_pipeline_traits::server::{Server, post, url_flag};
+use highwater_pipeline_traits::text::shell_word;
 use highwater_worker::Worker;
 use highwater_worker::internal::{FileProblem, file_errors, file_problem};
 use serde_json::Value;

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
-use highwater_control::error::CommandError;
-use highwater_control::internal::{
+use highwater_pipeline_traits::error::CommandError;
+use highwater_pipeline_traits::internal::{
     ClusterInspector, GroupReads, LogInspector, TopicClaims, TopicEvidence,
 };
 use highwater_worker::Worker;

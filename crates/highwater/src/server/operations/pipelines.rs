@@ -7,9 +7,9 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
-use highwater_control::error::{CommandError, Exit, NOT_DONE};
 use highwater_pipeline::guided::{Action, Admitted, Outcome, PipelineAnswer, Requester};
 use highwater_pipeline::lifecycle::{Context, PIPELINES};
+use highwater_pipeline_traits::error::{CommandError, Exit, NOT_DONE};
 use serde::Serialize;
 
 use super::caller::{Caller, LocalApi};

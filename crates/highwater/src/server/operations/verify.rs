@@ -23,13 +23,13 @@ use highwater_api::verify::{
     FinishedComparison, UnfinishedComparison, VerifyRequest, VerifyStage, VerifyState, VerifyStatus,
 };
 use highwater_connector::ConnectorError;
-use highwater_control::error::{CommandError, Exit, within};
-use highwater_control::operator::{Event, Operator, Progress};
 use highwater_pipeline::audit::AuditServer as _;
 use highwater_pipeline::internal::verified_extra_rows;
 use highwater_pipeline::repair::internal::{is_by_key, recheck_repaired};
 use highwater_pipeline::repair::{self, Plan};
 use highwater_pipeline::verify::{Findings, StoredPipeline};
+use highwater_pipeline_traits::error::{CommandError, Exit, within};
+use highwater_pipeline_traits::operator::{Event, Operator, Progress};
 use highwater_reports::response::http_error;
 use highwater_worker::Worker;
 use highwater_worker::internal::note_extra_rows;

@@ -7,7 +7,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use axum::http::{Method, StatusCode};
-use highwater_log::{Log, PartitionState};
+use highwater_storage::{Log, PartitionState};
 use metrics::{Unit, counter, describe_counter, describe_gauge, gauge};
 use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};
 
@@ -39,9 +39,9 @@ pub(crate) fn record() -> Result<PrometheusHandle, BuildError> {
 
 /// Registers the descriptions of all metrics of the server and its components.
 pub(crate) fn describe() {
-    highwater_log::describe_metrics();
+    highwater_storage::describe_metrics();
     highwater_broker::describe_metrics();
-    highwater_kafka::describe_metrics();
+    highwater_kafka_client::describe_metrics();
     highwater_worker::describe_metrics();
     highwater_streams::describe_metrics();
     #[cfg(feature = "servicenow")]
@@ -271,10 +271,10 @@ mod tests {
     #[test]
     fn deleted_topic_disappears_from_the_metrics() {
         let folder = tempfile::tempdir().unwrap();
-        let fs = Arc::new(highwater_log::RealFileSystem);
-        let log = Log::open(fs, folder.path(), highwater_log::LogConfig::default()).unwrap();
+        let fs = Arc::new(highwater_storage::RealFileSystem);
+        let log = Log::open(fs, folder.path(), highwater_storage::LogConfig::default()).unwrap();
         for topic in ["kept", "gone"] {
-            log.create_topic(topic, 2, highwater_log::TopicConfig::default()).unwrap();
+            log.create_topic(topic, 2, highwater_storage::TopicConfig::default()).unwrap();
         }
 
         let measures = LogGauges::new(log.clone(), folder.path().to_owned());
@@ -288,7 +288,7 @@ mod tests {
         let left = scrape();
         assert_eq!(left.matches("topic=\"gone\"").count(), 0, "{left}");
         assert_eq!(left.matches("topic=\"kept\"").count(), 7, "{left}");
-        log.create_topic("gone", 1, highwater_log::TopicConfig::default()).unwrap();
+        log.create_topic("gone", 1, highwater_storage::TopicConfig::default()).unwrap();
         assert_eq!(scrape().matches("topic=\"gone\"").count(), 4);
     }
 

@@ -18,20 +18,18 @@ const CRATES: &[&str] = &[
     "highwater_cdc",
     "highwater_client",
     "highwater_config",
+    "highwater_connect_data",
     "highwater_connector",
     "highwater_console",
-    "highwater_control",
     "highwater_coordinator",
-    "highwater_data",
     "highwater_database",
-    "highwater_destination",
     "highwater_documents",
     "highwater_file",
     "highwater_http_sink",
     "highwater_iceberg",
-    "highwater_kafka",
+    "highwater_kafka_client",
     "highwater_kafka_sink",
-    "highwater_log",
+    "highwater_keyed_sink",
     "highwater_meilisearch",
     "highwater_mysql",
     "highwater_net",
@@ -39,15 +37,17 @@ const CRATES: &[&str] = &[
     "highwater_oracle",
     "highwater_oracle_driver",
     "highwater_pipeline",
+    "highwater_pipeline_traits",
     "highwater_postgres",
     "highwater_protocol",
     "highwater_redis_sink",
     "highwater_reports",
     "highwater_servicenow",
+    "highwater_sink_task",
     "highwater_sql_sink",
     "highwater_sqlserver",
+    "highwater_storage",
     "highwater_streams",
-    "highwater_table_sink",
     "highwater_transforms",
     "highwater_verify",
     "highwater_worker",
@@ -181,16 +181,16 @@ mod tests {
         let all = levels.all();
         assert_eq!(all[ROOT], Logger { level: LogLevel::Warn, last_modified: None });
         assert_eq!(all["highwater_worker"].level, LogLevel::Debug);
-        assert_eq!(all["highwater_log"].level, LogLevel::Warn);
+        assert_eq!(all["highwater_storage"].level, LogLevel::Warn);
     }
 
     #[test]
     fn level_change_returns_the_changed_loggers_and_updates_the_filter() {
         let (levels, applied) = levels("info");
-        assert_eq!(levels.set("highwater_log", LogLevel::Debug), ["highwater_log"]);
-        assert!(applied.lock().contains("highwater_log=debug"), "{}", applied.lock());
-        assert!(levels.all()["highwater_log"].last_modified.is_some());
-        assert_eq!(levels.set("highwater_log", LogLevel::Debug), Vec::<String>::new());
+        assert_eq!(levels.set("highwater_storage", LogLevel::Debug), ["highwater_storage"]);
+        assert!(applied.lock().contains("highwater_storage=debug"), "{}", applied.lock());
+        assert!(levels.all()["highwater_storage"].last_modified.is_some());
+        assert_eq!(levels.set("highwater_storage", LogLevel::Debug), Vec::<String>::new());
         assert_eq!(levels.set("nowhere", LogLevel::Debug), Vec::<String>::new());
     }
 
@@ -221,10 +221,14 @@ mod tests {
     #[test]
     fn every_crate_is_a_logger() {
         let (levels, _) = levels("info");
-        for folder in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/..")).unwrap() {
-            let manifest = std::fs::read_to_string(folder.unwrap().path().join("Cargo.toml"));
-            let manifest: toml::Table = manifest.unwrap().parse().unwrap();
-            let name = manifest["package"]["name"].as_str().unwrap().replace('-', "_");
+        let manifest: toml::Table = include_str!("../../../../../Cargo.toml").parse().unwrap();
+        for (name, dependency) in manifest["workspace"]["dependencies"].as_table().unwrap() {
+            let path = dependency.get("path").and_then(toml::Value::as_str);
+            if !path.is_some_and(|path| path.starts_with("crates/")) {
+                continue;
+            }
+
+            let name = name.replace('-', "_");
             assert_eq!(levels.set(&name, LogLevel::Debug), [name], "add it to CRATES");
         }
     }

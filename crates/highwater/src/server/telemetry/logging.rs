@@ -4,7 +4,7 @@
 use std::io::IsTerminal as _;
 use std::sync::Arc;
 
-use highwater_control::error::{CommandError, Exit};
+use highwater_pipeline_traits::error::{CommandError, Exit};
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, reload};
 

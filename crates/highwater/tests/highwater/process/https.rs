@@ -1,6 +1,6 @@
 //! A minimal HTTPS client.
 
-use highwater_kafka::{Tls, encrypt};
+use highwater_kafka_client::{Tls, encrypt};
 use highwater_testkit::http;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 

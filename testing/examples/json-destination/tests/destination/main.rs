@@ -4,10 +4,10 @@
 
 use std::path::PathBuf;
 
-use highwater_destination::Store;
-use highwater_destination::conformance::{self, Scenario, Subject};
 use highwater_example_destination::JsonStore;
-use highwater_table_sink::keyed::KeyedSink;
+use highwater_keyed_sink::keyed::KeyedSink;
+use highwater_sink_task::Store;
+use highwater_sink_task::conformance::{self, Scenario, Subject};
 use serde_json::Value;
 use tempfile::TempDir;
 

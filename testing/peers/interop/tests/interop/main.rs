@@ -15,5 +15,5 @@ mod codec;
 mod crash;
 mod librdkafka;
 #[expect(dead_code, reason = "the broker's own tests use the rest")]
-#[path = "../../../../../crates/broker/tests/broker/support/mod.rs"]
+#[path = "../../../../../crates/log/broker/tests/broker/support/mod.rs"]
 mod support;

@@ -4,9 +4,6 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use highwater_connector::ConnectorError;
-use highwater_control::cluster::Cluster;
-use highwater_control::internal::ConnectorState;
-use highwater_control::kind::{Settings, setting};
 use highwater_pipeline::audit::internal::{
     AuditSessions, AuditedState, count_complaints, expect_progress, relist, step_with,
 };
@@ -14,6 +11,9 @@ use highwater_pipeline::audit::{
     AuditServer as _, Hindrance, Ledger, Schedule, Side, is_worth_storing,
 };
 use highwater_pipeline::internal::audited_extra_rows;
+use highwater_pipeline_traits::cluster::Cluster;
+use highwater_pipeline_traits::internal::ConnectorState;
+use highwater_pipeline_traits::kind::{Settings, setting};
 use highwater_reports::internal::DetailedStatus;
 use highwater_reports::{AUDIT_OVERVIEW, audit_overview};
 use highwater_worker::internal::note_extra_rows;

@@ -10,10 +10,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_api::audit::AuditOverview;
-use highwater_control::cluster::Cluster;
-use highwater_kafka::Bootstrap;
+use highwater_kafka_client::Bootstrap;
 use highwater_pipeline::audit::ENABLED;
 use highwater_pipeline::audit::internal::AuditPool;
+use highwater_pipeline_traits::cluster::Cluster;
 use highwater_reports::audit_overview;
 use highwater_worker::Worker;
 use jiff::Timestamp;

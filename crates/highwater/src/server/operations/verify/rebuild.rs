@@ -9,13 +9,13 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use highwater_api::repair::{RebuildRequest, RebuildStatus};
 use highwater_connector::ConnectorError;
-use highwater_control::error::{CommandError, Exit, within};
-use highwater_control::internal::{Client, ConnectorState};
-use highwater_control::kind::setting;
-use highwater_control::server::Server;
-use highwater_control::server::watch::Watch;
-use highwater_control::text::safe;
 use highwater_pipeline::repair::internal::check_rebuild;
+use highwater_pipeline_traits::error::{CommandError, Exit, within};
+use highwater_pipeline_traits::internal::{Client, ConnectorState};
+use highwater_pipeline_traits::kind::setting;
+use highwater_pipeline_traits::server::Server;
+use highwater_pipeline_traits::server::watch::Watch;
+use highwater_pipeline_traits::text::safe;
 use highwater_reports::internal::ConnectorPart;
 
 use super::{

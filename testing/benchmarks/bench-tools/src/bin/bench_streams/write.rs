@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use highwater_connector::{Generation, HW_HEADER, Hw};
-use highwater_kafka::{OutgoingRecord, WriterSettings, at_least_once};
+use highwater_kafka_client::{OutgoingRecord, WriterSettings, at_least_once};
 use serde_json::json;
 use tokio::time::{Instant, sleep_until};
 

@@ -1,5 +1,5 @@
 //! Comparison with the record codec of the `kafka-protocol` crate, without compression.
-//! `crates/protocol/tests/records/fixtures.rs` checks the compression codecs.
+//! `crates/log/protocol/tests/records/fixtures.rs` checks the compression codecs.
 
 use bytes::{Bytes, BytesMut};
 use highwater_protocol::records::{Batch, BatchBuilder, Compression, DECOMPRESSED_MAX, Record};

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_log::{CompactionConfig, Log, LogConfig, RealFileSystem};
+use highwater_storage::{CompactionConfig, Log, LogConfig, RealFileSystem};
 
 use crate::crash::topics::{COMPACTED, COPIES, INTERNAL, PLAIN, SOURCE};
 

@@ -1,7 +1,7 @@
 //! The topics of the crash test. They differ in whether retention, deletion or compaction may
 //! remove their records.
 
-use highwater_kafka::{Admin, NewTopic, Reader};
+use highwater_kafka_client::{Admin, NewTopic, Reader};
 use rdkafka::admin::{AdminClient, AdminOptions, AlterConfig, ResourceSpecifier};
 use rdkafka::client::DefaultClientContext;
 

@@ -5,7 +5,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use highwater_kafka::{Admin, Consumer, ConsumerSettings, NewTopic, Polled, Reader, Subscription};
+use highwater_kafka_client::{
+    Admin, Consumer, ConsumerSettings, NewTopic, Polled, Reader, Subscription,
+};
 use highwater_testkit::{Deadline, KafkaNode};
 use rdkafka::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer as _};

@@ -3,7 +3,9 @@
 
 use std::time::Duration;
 
-use highwater_kafka::{Admin, OffsetSpec, OutgoingRecord, Reader, WriterSettings, at_least_once};
+use highwater_kafka_client::{
+    Admin, OffsetSpec, OutgoingRecord, Reader, WriterSettings, at_least_once,
+};
 use rdkafka::mocking::MockCluster;
 use rdkafka::producer::DefaultProducerContext;
 use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
@@ -39,7 +41,7 @@ async fn write(bootstrap: &str, partition: i32, values: std::ops::Range<u64>) {
 
 async fn read(reader: &Reader, partition: i32) -> Vec<u64> {
     let mut values = Vec::new();
-    let mut each = |record: highwater_kafka::ReadRecord| {
+    let mut each = |record: highwater_kafka_client::ReadRecord| {
         let value = record.value.unwrap();
         values.push(std::str::from_utf8(&value).unwrap().parse().unwrap());
     };
@@ -114,7 +116,7 @@ async fn keys_choose_partitions_as_java_clients_do() {
     writer.commit().await.unwrap();
     let placed: Vec<i32> = writer.acknowledged().unwrap().iter().map(|ack| ack.partition).collect();
     let expected = ["a", "b", "21", "foobar", "a-little-bit-long-string"]
-        .map(|key| highwater_kafka::partition_of(key.as_bytes(), PARTITIONS));
+        .map(|key| highwater_kafka_client::partition_of(key.as_bytes(), PARTITIONS));
     assert_eq!(placed, expected);
 }
 

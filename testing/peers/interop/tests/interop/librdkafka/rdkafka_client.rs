@@ -92,7 +92,7 @@ async fn every_codec_is_stored_compressed_and_read_back() {
         let value = "again and again ".repeat(100);
         let sends = (0..20).map(|number| send(&producer, codec, &value, number));
         futures_util::future::join_all(sends).await;
-        let batch = partition.read(0, 1, true, highwater_log::Visible::HighWatermark).unwrap();
+        let batch = partition.read(0, 1, true, highwater_storage::Visible::HighWatermark).unwrap();
         assert_eq!(batch[22] & 7, attribute, "{codec}");
         let consumer = consumer(&server);
         let found = tokio::task::spawn_blocking(move || read(&consumer, codec, 0, 20));

@@ -1,0 +1,89 @@
+//! The settings and the address of a webhook.
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use highwater_http_sink::internal::deletes_collection;
+use highwater_pipeline_traits::error::CommandError;
+use highwater_pipeline_traits::kind::{Settings, setting};
+use http::Uri;
+use ring::rand::{SecureRandom as _, SystemRandom};
+use serde_json::Value;
+
+pub(crate) const WEBHOOK_URL: &str = "http.url";
+pub(crate) const WEBHOOK_PATH: &str = "http.url.path";
+pub(crate) const WEBHOOK_DELETE_URL: &str = "http.delete.url";
+pub(crate) const WEBHOOK_DELETE_PATH: &str = "http.delete.url.path";
+const WEBHOOK_DELETE_METHOD: &str = "http.delete.method";
+pub(crate) const WEBHOOK_BODY: &str = "http.body";
+pub(crate) const WEBHOOK_MODE: &str = "http.mode";
+pub(crate) const WEBHOOK_SECRET: &str = "http.signing.secrets";
+pub(crate) const WEBHOOK_RULES: &str = "http.rules";
+
+/// A new webhook retries a 404 for ten minutes, because proxies answer so during a deployment.
+pub(crate) const NOT_FOUND_KEY: &str = "http.retry.not.found.ms";
+pub(crate) const NOT_FOUND_MS: &str = "600000";
+
+/// The setting that records an operator's consent to DELETE requests without a key. Without it, the
+/// webhook stops before the first one.
+pub(crate) const DELETE_CONSENT: (&str, &str) = (WEBHOOK_DELETE_METHOD, "DELETE");
+
+/// The parts of a webhook's URL that an allow-list compares.
+pub(crate) struct Address {
+    pub(crate) origin: String,
+    /// It may contain a token, so it is never printed.
+    pub(crate) path: String,
+}
+
+impl Address {
+    pub(crate) fn parse(url: &str) -> Result<Self, CommandError> {
+        let parsed = url.trim().parse::<Uri>().ok().and_then(|uri| {
+            let scheme = uri.scheme_str().filter(|scheme| matches!(*scheme, "http" | "https"))?;
+            // A login before the host is not part of the origin.
+            let host = uri.authority()?.as_str().rsplit('@').next()?;
+            // An entry of the list can have neither a comma nor an asterisk.
+            let segments = uri.path().split_inclusive('/');
+            let path = segments.take_while(|segment| !segment.contains([',', '*'])).collect();
+            Some(Self { origin: format!("{scheme}://{host}"), path })
+        });
+        parsed.filter(|address| !address.path.contains('{')).ok_or_else(|| {
+            CommandError::usage("--webhook must be a URL that begins with https:// or http://, without placeholders")
+                .remedy("correct the URL; give placeholders as --webhook-set 'http.url.path=/{table}/{key}'")
+        })
+    }
+}
+
+/// Returns a new signing secret.
+pub(crate) fn generate_secret() -> Result<String, CommandError> {
+    let mut bytes = [0; 32];
+    SystemRandom::new()
+        .fill(&mut bytes)
+        .map_err(|_| std::io::Error::other("no random numbers are available"))?;
+    Ok(format!("whsec_{}", BASE64_STANDARD.encode(bytes)))
+}
+
+/// Returns true if a change makes a webhook need a DELETE of a collection that it has not needed before.
+/// `before` is empty for a new webhook.
+pub(crate) fn starts_deleting_collection(before: &Settings, after: &Settings) -> bool {
+    let [did, does] = [before, after].map(|config| deletes_collection(|key| setting(config, key)));
+    does && (!did || has_moved(before, after))
+}
+
+/// Returns true if `before` has a [`DELETE_CONSENT`] for other requests than `after` sends.
+pub(crate) fn outlives_delete_consent(before: &Settings, after: &Settings) -> bool {
+    let (method, delete) = DELETE_CONSENT;
+    let needs_consent = |config: &Settings| {
+        deletes_collection(|key| if key == method { "" } else { setting(config, key) })
+    };
+    setting(before, method) == delete
+        && needs_consent(before)
+        && (has_moved(before, after) || !needs_consent(after))
+}
+
+fn has_moved(before: &Settings, after: &Settings) -> bool {
+    let keys = [WEBHOOK_URL, WEBHOOK_PATH, WEBHOOK_DELETE_URL, WEBHOOK_DELETE_PATH];
+    keys.into_iter().any(|key| setting(before, key) != setting(after, key))
+}
+
+pub(crate) fn has_mode(config: &Value, mode: &str) -> bool {
+    config[WEBHOOK_MODE].as_str().is_some_and(|value| value.trim().eq_ignore_ascii_case(mode))
+}

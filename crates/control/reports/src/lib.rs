@@ -1,0 +1,94 @@
+//! The REST routes that report on a running server. They read the log and the connectors' statuses,
+//! and they change nothing.
+//!
+//! - `overview`: the state of each connector, stream and pipeline.
+//! - `detailed_status`: a connector's status, decoded.
+//! - `file_terms`: remedies as lines of a pipeline's file.
+//! - `activity`: the sizes and changes of a source's tables. Only this part queries a database.
+//! - `sink_target`: a sink's target, and the progress of its tables.
+//! - `topics`, `row_history`: a topic's records, and the changes of one row.
+//! - [`full_log`], [`record_text`], [`response`]: parts that the server and the commands also use.
+//! - [`trail_retention`]: the one part that changes the log. It keeps or frees a trail's records
+//!   according to the same offsets that the overview reports.
+
+mod activity;
+mod detailed_status;
+mod file_terms;
+pub mod full_log;
+mod overview;
+pub mod record_text;
+pub mod response;
+mod row_history;
+mod sink_target;
+mod topics;
+pub mod trail_retention;
+
+pub use overview::audit::{AUDIT_OVERVIEW, audit_overview};
+pub use overview::delay_of;
+
+/// Items for Highwater's other crates. They can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::detailed_status::{
+        ConnectorPart, DetailedStatus, PartDetails, ReportedError, SourceHold,
+    };
+    pub use crate::file_terms::FileTerms;
+    pub use crate::overview::{PipelineConditions, file_terms, pipeline_names};
+}
+
+use axum::Router;
+use highwater_broker::Coordinator;
+use highwater_kafka_client::Bootstrap;
+use highwater_pipeline_traits::kind::Kinds;
+use highwater_storage::Log;
+use highwater_streams::Streams;
+use highwater_worker::Worker;
+
+use trail_retention::TrailRetention;
+
+/// The parts of the embedded log that the overview samples.
+pub struct EmbeddedLog {
+    log: Log,
+    coordinator: Coordinator,
+}
+
+impl EmbeddedLog {
+    /// Pairs a log with the coordinator of its consumer groups.
+    pub const fn new(log: Log, coordinator: Coordinator) -> Self {
+        Self { log, coordinator }
+    }
+}
+
+/// Starts sampling the connectors and driving retention, and returns the routes. `embedded` is `None`
+/// on Apache Kafka.
+pub fn router(
+    worker: &Worker,
+    streams: &Streams,
+    embedded: Option<&EmbeddedLog>,
+    bootstrap: &Bootstrap,
+    kinds: &Kinds,
+) -> Router {
+    router_with_conditions(worker, streams, embedded, bootstrap, kinds).0
+}
+
+/// Works like [`router`], and also returns the pipelines' conditions. It can change in any release.
+#[doc(hidden)]
+pub fn router_with_conditions(
+    worker: &Worker,
+    streams: &Streams,
+    embedded: Option<&EmbeddedLog>,
+    bootstrap: &Bootstrap,
+    kinds: &Kinds,
+) -> (Router, internal::PipelineConditions) {
+    if let Some(embedded) = embedded {
+        tokio::spawn(TrailRetention::new(embedded, worker, streams, bootstrap).follow());
+    }
+    let (routes, conditions) =
+        overview::router(worker.clone(), streams.clone(), embedded, bootstrap);
+    let routes = routes
+        .merge(activity::router(bootstrap, worker.clone(), kinds.clone()))
+        .merge(topics::router(bootstrap, worker.clone()))
+        .merge(row_history::router(bootstrap, worker.clone()))
+        .merge(sink_target::router(bootstrap, worker.clone(), kinds.clone()));
+    (routes, conditions)
+}

@@ -1,0 +1,464 @@
+//! Applies one record to the tables and the ledger.
+//!
+//! The ledger follows every record, including those that a table has already committed.
+
+mod cascade;
+mod ddl;
+pub(super) mod direct;
+mod excluded;
+pub(super) mod inquiry;
+mod rebuild;
+mod removal;
+mod rename;
+pub(super) mod servicenow;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use highwater_cdc::apply::{Descriptions, dialect_of, row_id};
+use highwater_cdc::decode::{ChangeEvent, Operation};
+use highwater_cdc::rules::shape::is_cascade_only;
+use highwater_connector::{
+    ConnectorError, Dialect, LogRecord, NO_CASCADE_HEADER, SinkContext, SinkRecord,
+    TableDescription, TableKey, schema_topic,
+};
+use highwater_keyed_sink::internal::{Gap, TableEvent};
+use highwater_sink_task::Reporter;
+use highwater_sink_task::internal::offer_id;
+use serde::Deserialize;
+use tokio::runtime::Handle;
+
+use self::cascade::{ParentRow, PendingCascades};
+use self::inquiry::SourceRequests;
+use self::rename::FormerCopy;
+use super::checkpoint::Defect;
+use super::errors::{Result, bad_record};
+use super::lake::Lake;
+use super::layout::{Layout, Rows};
+use super::mirror::Mirror;
+use crate::error::REJECTED;
+use crate::table::{SnapshotEnd, SweepScope};
+
+/// Routes each record to its table, and tracks the source's schema changes along the way.
+pub(super) struct Applier {
+    pub(super) lake: Lake,
+    context: Arc<dyn SinkContext>,
+    runtime: Handle,
+    descriptions: Descriptions,
+    /// The layout of each table's last row.
+    layouts: BTreeMap<String, Arc<Layout>>,
+    /// Parent rows whose foreign key actions have not run yet.
+    waiting: Option<PendingCascades>,
+    inquiry: SourceRequests,
+    /// The rows of each table that lost its name to another table in the current migration, by table id.
+    displaced: BTreeMap<String, FormerCopy>,
+    /// The root table of each newly attached partition, by the partition's id.
+    attached: BTreeMap<String, String>,
+    reporter: Reporter,
+}
+
+/// A record, its decoded form, and the qualified name of the table that it affects.
+#[derive(Clone, Copy)]
+struct Change<'a> {
+    record: &'a LogRecord,
+    event: &'a ChangeEvent<'a>,
+    table: &'a str,
+}
+
+/// The part of a record's value that names the kind of its source.
+#[derive(Deserialize)]
+struct EnvelopeOrigin {
+    source: SourceOrigin,
+}
+
+#[derive(Deserialize)]
+struct SourceOrigin {
+    connector: String,
+}
+
+impl Change<'_> {
+    fn dialect(self) -> Option<Dialect> {
+        let envelope: EnvelopeOrigin = serde_json::from_slice(self.record.value.as_ref()?).ok()?;
+        dialect_of(&envelope.source.connector)
+    }
+}
+
+impl Applier {
+    pub(super) fn new(
+        lake: Lake,
+        context: Arc<dyn SinkContext>,
+        runtime: Handle,
+        reporter: Reporter,
+    ) -> Self {
+        Self {
+            lake,
+            context,
+            runtime,
+            descriptions: Descriptions::default(),
+            layouts: BTreeMap::new(),
+            waiting: None,
+            inquiry: SourceRequests::default(),
+            displaced: BTreeMap::new(),
+            attached: BTreeMap::new(),
+            reporter,
+        }
+    }
+
+    pub(super) fn forget_descriptions(&mut self) {
+        self.descriptions = Descriptions::default();
+        self.layouts.clear();
+        self.displaced.clear();
+        self.attached.clear();
+    }
+
+    pub(super) fn apply(&mut self, record: &LogRecord, event: &ChangeEvent<'_>) -> Result<()> {
+        let change = event.qualified_table().map(|table| Change { record, event, table });
+        if !matches!(event.operation, Operation::Insert | Operation::Update | Operation::Delete) {
+            self.run_cascades()?;
+        }
+
+        self.lake.position = record.offset;
+        let meaning = TableEvent::of(event);
+        if let Some(change) = change {
+            // The empty snapshot of a former name must not empty the table that has kept the rows.
+            if matches!(meaning, TableEvent::SnapshotBegin | TableEvent::SnapshotEnd)
+                && self.lake.has_passed_on(change.table)
+            {
+                return Ok(());
+            }
+            self.follow_rebuild(change)?;
+        }
+
+        match (meaning, change) {
+            (TableEvent::Gap(gap), _) => self.follow_gap(gap, record, event, change),
+            (TableEvent::SchemaChange, None) => Ok(()),
+            (_, None) => Err(bad_record("it names no table")),
+            (TableEvent::SchemaChange, Some(change)) => self.alter(change),
+            (TableEvent::Truncate, Some(change)) => self.truncate(change),
+            (TableEvent::SnapshotBegin, Some(change)) => self.begin_snapshot(change),
+            (TableEvent::SnapshotEnd, Some(change)) => self.end_snapshot(change),
+            (TableEvent::Row, Some(change)) => self.write(change),
+        }
+    }
+
+    fn follow_gap(
+        &mut self,
+        gap: Gap,
+        record: &LogRecord,
+        event: &ChangeEvent<'_>,
+        change: Option<Change<'_>>,
+    ) -> Result<()> {
+        match (gap, change) {
+            // `copy_directly` acts on the record.
+            (_, Some(_)) if offer_id(record).is_some() => Ok(()),
+            // The snapshot that follows includes the effect of the replaced changes.
+            (Gap::NeedsSnapshot, _) if !Gap::is_direct_copy(event) => {
+                change.map_or(Ok(()), |change| self.hold_until_checked(change))
+            }
+            (Gap::MissingDefault, Some(change)) if !self.lake.settings.is_history => {
+                self.note_unfilled(change)
+            }
+            _ => {
+                self.lake.counts.gaps += 1;
+                self.note_skipped(record, event.qualified_table());
+                Ok(())
+            }
+        }
+    }
+
+    /// Applies `errors.tolerance` to a bad record.
+    pub(super) fn reject(
+        &mut self,
+        record: &LogRecord,
+        table: Option<&str>,
+        mut error: ConnectorError,
+    ) -> Result<()> {
+        let LogRecord { offset, from, .. } = record;
+        let subject = table.map(|table| format!(" for table {table}")).unwrap_or_default();
+        error.what = format!(
+            "the record at position {offset} of {from}{subject} cannot be written: {}",
+            error.what
+        );
+
+        let reported =
+            self.runtime.block_on(self.context.report(&SinkRecord::raw(record.clone()), error));
+        reported.or_else(|error| self.lake.rebuilds.excuse(record, error))?;
+        self.note_skipped(record, table);
+        Ok(())
+    }
+
+    /// Hides the table's changes from readers until the source has checked the effect of `change`.
+    fn hold_until_checked(&mut self, change: Change<'_>) -> Result<()> {
+        if let Some(mirror) = self.admit(change, None)? {
+            mirror.hold_until_checked(change.record.offset);
+        }
+        Ok(())
+    }
+
+    /// Records that the table's existing rows may have wrong or missing values, and holds the table.
+    fn note_unfilled(&mut self, change: Change<'_>) -> Result<()> {
+        let entry = self.lake.state.ledger.tables.get_mut(change.table);
+        if let Some(entry) = entry.filter(|_| !self.lake.settings.is_history) {
+            entry.note(Defect::Unfilled, change.record.offset);
+        }
+        self.hold_until_checked(change)
+    }
+
+    /// Records a skipped record as a defect of its table, or of all tables if `table` is unknown.
+    fn note_skipped(&mut self, record: &LogRecord, table: Option<&str>) {
+        let ledger = &mut self.lake.state.ledger;
+        match table {
+            Some(table) => {
+                ledger.entry(table).note(Defect::Skipped, record.offset);
+                // The record's foreign key actions are skipped with it.
+                for key in
+                    self.layouts.get(table).iter().flat_map(|it| &it.description.identity.cascades)
+                {
+                    let children = ledger
+                        .tables
+                        .values_mut()
+                        .filter(|it| it.table_id.as_ref() == Some(&key.table_id));
+                    children.for_each(|child| child.note(Defect::Cascade, record.offset));
+                }
+            }
+            None => ledger.note_all(Defect::Skipped, record.offset),
+        }
+    }
+
+    fn describe(
+        &mut self,
+        change: Change<'_>,
+        version: Option<u32>,
+    ) -> Result<Option<TableDescription>> {
+        let Some(version) = version else { return Ok(None) };
+        let key = TableKey { table: change.table.to_owned(), version };
+        let topic = schema_topic(&change.record.from.topic);
+        let known = self.descriptions.including(&*self.context, &topic, Some(&key));
+        Ok(self.runtime.block_on(known)?.get(&key).cloned())
+    }
+
+    fn layout_of_row(&mut self, change: Change<'_>) -> Result<Arc<Layout>> {
+        if servicenow::is_plain_record(change.record) {
+            return self.layout_of_plain_row(change);
+        }
+
+        let version = change.event.hw.table_version;
+        let has_row_id = row_id(change.event).is_some();
+        if let Some(known) = self.layouts.get(change.table)
+            && Some(known.description.version) == version
+            && known.has_row_id == has_row_id
+        {
+            return Ok(Arc::clone(known));
+        }
+
+        let description = self.describe(change, version)?.filter(|found| !found.columns.is_empty());
+        let description = description
+            .ok_or_else(|| bad_record("the schema topic describes no columns for it"))?;
+        let layout = Arc::new(Layout::new(description, change.dialect(), has_row_id));
+        self.note_late_start(change);
+        let has_moved = self.has_moved_unannounced(change, &layout);
+        self.register(change, &layout)?;
+        if has_moved {
+            self.note_unfilled(change)?;
+        }
+        if let Some(root) = layout.description.identity.parents.last() {
+            self.layouts.remove(&root.table);
+            self.lake.mark_split(root)?;
+        }
+        self.layouts.insert(change.table.to_owned(), Arc::clone(&layout));
+        Ok(layout)
+    }
+
+    /// Marks a new table as incomplete if the sink began after the start of its topic.
+    fn note_late_start(&mut self, change: Change<'_>) {
+        let ledger = &mut self.lake.state.ledger;
+        if ledger.began_late && !ledger.tables.contains_key(change.table) {
+            ledger.entry(change.table).note(Defect::Skipped, change.record.offset);
+        }
+    }
+
+    /// Opens or creates the table for a source table that is known to exist.
+    fn register(&mut self, change: Change<'_>, layout: &Layout) -> Result<()> {
+        if let Some(former) = self.lake.take_over_copy(change.table) {
+            self.layouts.remove(&former);
+        }
+
+        // If the operator dropped the copy because a partition column was retyped, replayed records
+        // recreate it with the old type. That copy has to be dropped again.
+        if let Some(mirror) =
+            self.lake.mirrors.get(change.table).filter(|mirror| mirror.is_disposable)
+            && mirror.check_partitions(&mirror.plan(layout).schema, None).is_err()
+        {
+            self.lake.discard(change.table)?;
+            self.lake.state.ledger.entry(change.table).note(Defect::Lost, change.record.offset);
+        }
+
+        if let Err(error) = self.lake.open(change.table, Some(layout)) {
+            // Replayed records can also lack a newly chosen partition column. The next snapshot replaces them.
+            let entry = self.lake.state.ledger.entry(change.table);
+            let awaits_snapshot = entry.defects.contains_key(&Defect::Lost)
+                && self.lake.settings.choices.tables.contains_key(change.table)
+                && entry.snapshot_from.is_none()
+                && change.event.operation != Operation::SnapshotBegin
+                && !self.lake.settings.is_history;
+            if error.code != REJECTED || !awaits_snapshot {
+                return Err(error);
+            }
+        }
+
+        if self.lake.mirrors.get(change.table).is_some_and(|it| it.checkpoint.doubt == Some(-1)) {
+            // Only a barrier after the table's first record covers its first snapshot.
+            self.hold_until_checked(change)?;
+        }
+
+        let entry = self.lake.state.ledger.entry(change.table);
+        entry.table_id.clone_from(&layout.description.identity.id);
+        entry.is_split = false;
+        if std::mem::take(&mut entry.is_removed) {
+            entry.defects.retain(|_, offset| *offset >= change.record.offset);
+            entry.kept = None;
+        }
+        Ok(())
+    }
+
+    /// Returns the record's table, unless it is not open or has already committed the record.
+    /// Alters the table to match `layout`.
+    fn admit(
+        &mut self,
+        change: Change<'_>,
+        layout: Option<&Arc<Layout>>,
+    ) -> Result<Option<&mut Mirror>> {
+        if let Some(layout) = layout {
+            self.check_layout(change, layout)?;
+        }
+        let Some(mirror) = self.lake.mirrors.get_mut(change.table) else { return Ok(None) };
+        if !mirror.admit(change.record)? {
+            return Ok(None);
+        }
+        if let Some(layout) = layout
+            && mirror.follow_layout(layout, change.event.hw.generation, change.record.offset)?
+        {
+            // A snapshot that has delivered no row yet still supplies all values.
+            let offset = mirror.empty_snapshot.map_or(change.record.offset, |begin| begin - 1);
+            self.lake.state.ledger.entry(change.table).note(Defect::Unfilled, offset);
+        }
+        Ok(Some(mirror))
+    }
+
+    fn write(&mut self, change: Change<'_>) -> Result<()> {
+        let Change { record, event, .. } = change;
+        let layout = self.layout_of_row(change)?;
+        let rows = layout.read(event, &self.lake.settings.placeholder)?;
+        self.run_cascades_before(change, &layout)?;
+        let cascades = layout.cascades(&rows)
+            && record.headers.iter().all(|(name, _)| name != NO_CASCADE_HEADER);
+        let parent = cascades.then(|| ParentRow::of(&layout, &rows, record.offset)).flatten();
+        let mirror =
+            if is_cascade_only(record) { None } else { self.admit(change, Some(&layout))? };
+        let written = mirror.map(|mirror| match mirror.checkpoint.is_history {
+            true => mirror.append(Some(&layout), record, event, rows),
+            false => mirror.write(&layout, event, rows),
+        });
+        self.lake.counts.rows += u64::from(written.transpose()?.is_some());
+        parent.map_or(Ok(()), |parent| self.queue_cascade(layout, parent))
+    }
+
+    /// Opens the table of a record without rows. Such a record can have an outdated description,
+    /// which therefore serves only to create the table.
+    fn open_for_mark(&mut self, change: Change<'_>) -> Result<()> {
+        if self.lake.mirrors.contains_key(change.table) {
+            return Ok(());
+        }
+        let description = self.describe(change, change.event.hw.table_version)?;
+        let is_removed = self.lake.state.ledger.entry(change.table).is_removed;
+        match description
+            .filter(|found| !is_removed && !found.identity.is_dropped && !found.columns.is_empty())
+        {
+            Some(description) => {
+                self.register(change, &Layout::new(description, change.dialect(), false))
+            }
+            None => self.lake.open(change.table, None),
+        }
+    }
+
+    fn truncate(&mut self, change: Change<'_>) -> Result<()> {
+        self.open_for_mark(change)?;
+        match self.admit(change, None)? {
+            Some(mirror) if mirror.checkpoint.is_history => {
+                mirror.append(None, change.record, change.event, Rows::default())
+            }
+            Some(mirror) => mirror.truncate(),
+            None => Ok(()),
+        }
+    }
+
+    fn begin_snapshot(&mut self, change: Change<'_>) -> Result<()> {
+        self.open_for_mark(change)?;
+        let entry = self.lake.state.ledger.entry(change.table);
+        entry.snapshot_from = Some(change.record.offset);
+        // The snapshot can remove only those rows of another writer that the sink knows.
+        if let Some(mirror) =
+            self.lake.mirrors.get_mut(change.table).filter(|it| !it.checkpoint.is_copying)
+        {
+            mirror.writer.refresh()?;
+            mirror.note_incidents(entry, change.record.offset - 1);
+        }
+
+        let Some(mirror) = self.admit(change, None)? else { return Ok(()) };
+        mirror.checkpoint.read_time_us = change.event.commit_time_us();
+        // A first copy ends with this snapshot, while a barrier would wait for all tables.
+        if mirror.checkpoint.is_copying && !mirror.checkpoint.needs_barrier {
+            mirror.checkpoint.doubt = None;
+        }
+        if mirror.checkpoint.is_history {
+            return Ok(());
+        }
+
+        mirror.is_migrating = true;
+        mirror.writer.begin_snapshot()?;
+        mirror.empty_snapshot = Some(change.record.offset);
+        Ok(())
+    }
+
+    fn end_snapshot(&mut self, change: Change<'_>) -> Result<()> {
+        self.open_for_mark(change)?;
+        let is_new = self.admit(change, None)?.is_some();
+        let kept = if is_new { self.review_sweep(change)? } else { None };
+        let scope = if kept.is_some() { SweepScope::Duplicates } else { SweepScope::Unconfirmed };
+
+        let offset = change.record.offset;
+        let Lake { state, mirrors, .. } = &mut self.lake;
+        let entry = state.ledger.entry(change.table);
+        let Some(mirror) = mirrors.get_mut(change.table).filter(|_| is_new) else {
+            entry.end_snapshot(offset);
+            return Ok(());
+        };
+
+        mirror.flush_changes(entry, offset)?;
+        mirror.is_disposable = false;
+        let begin = entry.snapshot_from;
+        mirror.empty_snapshot = None;
+        // Without a key, the old version of a changed row would remain beside the new one.
+        if !entry.end_snapshot(offset) && !mirror.writer.key().is_empty() {
+            return Ok(mirror.writer.cancel_snapshot()?);
+        }
+        if matches!(mirror.writer.end_snapshot(scope)?, SnapshotEnd::KeysLost) {
+            entry.note(Defect::Skipped, offset);
+            return Ok(());
+        }
+
+        if let Some(kept) = &kept {
+            tracing::warn!("{}", kept.report(change.table));
+        }
+
+        entry.kept = kept;
+        if mirror.checkpoint.doubt < begin
+            && !mirror.checkpoint.needs_barrier
+            && mirror.writer.has_rows()
+        {
+            // An empty snapshot proves nothing, because it also precedes a table that takes the name.
+            mirror.checkpoint.doubt = None;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,199 @@
+//! The task's side of the destination.
+//!
+//! This file claims the checkpoint. `publisher` applies the trail through `transaction`, and `topics`
+//! keeps the state of each topic. `marks` handles the records without a row, for which `sweep` finds
+//! vanished keys. `stops` leaves out a table with a rejected row. `upkeep` repairs replaced and stopped
+//! topics, and `status` reports the defects. `holds` lets a table wait at its own position, and `events`
+//! replaces `marks` in `mode: events`. `outbox` publishes an outbox's payloads, and `side_topics` heartbeats
+//! and transaction records.
+
+mod events;
+mod holds;
+mod marks;
+mod message_keys;
+mod outbox;
+mod publisher;
+mod side_topics;
+mod status;
+mod stops;
+mod sweep;
+#[cfg(test)]
+mod tests;
+mod topics;
+mod transaction;
+mod upkeep;
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use highwater_cdc::rules::events::outbox::message::TrailMessage;
+use highwater_connector::{Hw, Problem, SinkContext, SinkRecord, TopicPartition};
+use highwater_keyed_sink::internal::{CopyEvent, Defect};
+use highwater_sink_task::selection::Selection;
+use highwater_sink_task::{Claim, CommitPolicy, Decoded, ErrorCodes, Reader, Reporter, Store};
+
+use self::events::EventState;
+use self::holds::TableHolds;
+use self::publisher::{Publisher, ResumedState};
+use self::side_topics::SideTopics;
+use self::topics::TopicSet;
+use self::transaction::TargetTransaction;
+use crate::cluster::{RemoteTopic, TargetCluster};
+use crate::error::{CODES, Result, for_task, invalid_setting};
+use crate::occupancy::reject_highwaters;
+use crate::positions::TablePositions;
+use crate::settings::KafkaSinkSettings;
+use crate::settings::keys::{MODE, STATE_TOPIC};
+use crate::state::{SinkState, StateOwner};
+
+/// The start of an envelope that has no row.
+const MARK_START: &[u8] = br#"{"before":null,"after":null"#;
+
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum TrailItem {
+    #[default]
+    Nothing,
+    Row,
+    /// A truncate, a snapshot mark, a gap or a schema change.
+    Mark,
+}
+
+/// Only classifies records. The publisher encodes them, because a record with its schema can be a
+/// hundred times as large as the one in the queue.
+pub(crate) struct TrailClassifier;
+
+impl Reader for TrailClassifier {
+    type Item = TrailItem;
+
+    async fn read(&mut self, record: &SinkRecord, _hw: Option<&Hw>) -> Result<Decoded<TrailItem>> {
+        // A message has no row either, but needs no batch of its own.
+        let is_mark = record.original.value.as_ref().is_some_and(|it| it.starts_with(MARK_START))
+            && TrailMessage::of(&record.original.headers).is_none();
+        Ok(Decoded::new(if is_mark { TrailItem::Mark } else { TrailItem::Row }))
+    }
+}
+
+pub(crate) struct KafkaStore {
+    settings: Arc<KafkaSinkSettings>,
+}
+
+impl KafkaStore {
+    pub(crate) fn new(settings: KafkaSinkSettings) -> Self {
+        Self { settings: Arc::new(settings) }
+    }
+
+    /// Fences the previous task, and returns the state that it has committed.
+    async fn take_over(
+        &self,
+        cluster: &TargetCluster,
+        topic: RemoteTopic,
+    ) -> Result<(SinkState, TargetTransaction)> {
+        let owner = StateOwner::of(&self.settings).await?;
+
+        // The first read keeps this task from fencing another sink.
+        let state = SinkState::read(cluster, &topic, &owner).await?;
+        if state.checkpoint.is_none() {
+            reject_highwaters(cluster, &topic.name, STATE_TOPIC).await?;
+        }
+        if state.checkpoint.as_ref().is_some_and(|it| it.is_events != self.settings.is_events) {
+            let message = format!(
+                "cannot change, because the topics were written in the other mode; to start over, set another {STATE_TOPIC}"
+            );
+            return Err(invalid_setting(Problem::new(MODE, message)));
+        }
+        let writer = TargetCluster::open_writer(&self.settings, &topic.name).await?;
+        let state = state.catch_up(cluster, &topic, &owner).await?;
+        Ok((state, TargetTransaction::new(writer, topic, owner, &self.settings)))
+    }
+
+    /// Applies an operator's change of the offset. The sink keeps the ownership of its topics.
+    pub(crate) async fn move_checkpoint(&self, trail: &str, offset: Option<i64>) -> Result<()> {
+        let cluster = TargetCluster::new(&self.settings);
+        let topic = cluster.ensure_state(&self.settings.state_topic(trail)).await?;
+        let (state, mut transaction) = self.take_over(&cluster, topic).await?;
+
+        let skips_records = offset > state.applied().next_offset;
+        let mut notes = state.notes();
+        let stored_offset = state.applied().next_offset;
+        // A move back asks for the records again, and so does a copy's reset. That of events ends a loss.
+        if offset < stored_offset && (offset.is_some() || !self.settings.is_events) {
+            notes.tables = TablePositions::default();
+        }
+        if self.settings.is_events && stored_offset.is_some() && (skips_records || offset.is_none())
+        {
+            notes.missed.note_move("the destination's offset was moved or reset");
+        }
+
+        notes.transaction = None;
+        let applied = state.applied().moved_to(offset);
+        let mut topics = TopicSet::new(&self.settings, cluster, state.topics);
+        topics.note(None, &CopyEvent::PositionChanged);
+        if skips_records {
+            topics.note_defect(None, Defect::SkippedChange);
+        }
+        let changes = topics.take_changes(&transaction.state_topic.name);
+        transaction.commit(changes, &applied, notes).await
+    }
+}
+
+#[async_trait]
+impl Store for KafkaStore {
+    type Reader = TrailClassifier;
+    type Destination = Publisher;
+
+    const ERRORS: ErrorCodes = CODES;
+
+    fn policy(&self) -> CommitPolicy {
+        CommitPolicy::EachBatch { records: 32_000 }
+    }
+
+    fn batch_bytes(&self) -> usize {
+        transaction::batch_bytes(self.settings.transaction_timeout)
+    }
+
+    fn selection(&self) -> Selection {
+        self.settings.selection.clone().showing_deleted_keys()
+    }
+
+    async fn connect(&mut self, _context: &Arc<dyn SinkContext>) -> Result<TrailClassifier> {
+        TargetCluster::new(&self.settings).log_in().await.map(|()| TrailClassifier)
+    }
+
+    async fn claim(
+        &mut self,
+        context: &Arc<dyn SinkContext>,
+        partitions: &[TopicPartition],
+        reporter: Reporter,
+    ) -> Result<Claim<Publisher>> {
+        let [trail] = partitions else {
+            return Err(invalid_setting(Problem::new("topics", "must be one trail")));
+        };
+        let cluster = TargetCluster::new(&self.settings);
+        let topic = cluster.ensure_state(&self.settings.state_topic(&trail.topic)).await?;
+        let (state, transaction) = self.take_over(&cluster, topic).await.map_err(for_task)?;
+
+        let mut applied = state.applied();
+        let mut notes = state.notes();
+        let copies = state.topics.values().filter_map(|it| it.content.table_id.clone()).collect();
+        let mut topics = TopicSet::new(&self.settings, cluster, state.topics);
+        if applied.identify_topic(&**context, trail).await? {
+            topics.note(None, &CopyEvent::PositionChanged);
+            notes.tables = TablePositions::default();
+            if self.settings.is_events {
+                notes.missed.note_move("the trail was recreated");
+            }
+        }
+
+        let holds = TableHolds::new(notes.tables);
+        let events =
+            self.settings.is_events.then(|| EventState::new(notes.missed, state.first_rows));
+        let side = SideTopics::new(&self.settings, &trail.topic, notes.transaction)?;
+        let resumed = ResumedState { holds, events, side };
+        let publisher =
+            Publisher::new(context, reporter, trail.clone(), topics, transaction, resumed);
+        let mut claim = Claim::new(publisher, [(trail.clone(), applied)].into());
+        claim.omissions = state.omissions.into_values().collect();
+        claim.copies = copies;
+        Ok(claim)
+    }
+}

@@ -1,0 +1,131 @@
+//! Publishes the warnings that follow from the committed state.
+//!
+//! A *fact* is a named text in a task's status. A table is *stopped* while the sink leaves out its records. It
+//! is *uncaptured* if the source no longer reads it, and *departed* if it has left the sink's selection. The
+//! copies of those two are not updated, so their defects cause no warning. A *layer* is a store that writes
+//! joined documents to another store, and has warnings of its own.
+
+use std::collections::BTreeMap;
+
+use highwater_cdc::internal::PENDING_CASCADES_FACT;
+use highwater_cdc::source::internal::warning_code;
+use highwater_connector::Fact;
+use highwater_connector::remedy::Action;
+use highwater_connector::remedy::internal::DISCARDS;
+use highwater_sink_task::internal::rebuilds_of;
+use serde_json::json;
+
+use super::KeyedStore;
+use super::saved::CopiedTable;
+use super::writer::KeyedWriter;
+use crate::state::Defect;
+use crate::status::CopyStatus;
+
+const STOP_REMEDY: &str =
+    "once the cause is fixed, the table resumes by itself; or leave it out with `exclude_tables`";
+
+/// The reason of each stopped table, by its name in the source.
+pub(super) type Stops<'a> = BTreeMap<&'a str, &'a str>;
+
+fn stop_text(table: &str, reason: &str) -> String {
+    format!("table {table} is stopped: {reason}")
+}
+
+/// Returns the facts of a status, with those of the stopped tables.
+pub(super) fn facts_with_stops<'a>(
+    mut status: CopyStatus<'a>,
+    stops: &Stops<'a>,
+    swept_rows: u64,
+) -> Vec<Fact> {
+    for (table, reason) in stops {
+        let warning = format!("{}; {STOP_REMEDY}", stop_text(table, reason));
+        status.warn(warning_code::TABLE_STOPPED, table, warning);
+        status.add_incomplete(table);
+    }
+
+    let mut facts = status.into_facts(swept_rows);
+    if let Some((table, reason)) = stops.first_key_value() {
+        facts.extend([
+            ("tables_stopped", Vec::from_iter(stops.keys().copied()).join(", ")),
+            ("stop_causes", json!(stops).to_string()),
+            // A command that waits for the sink fails with these.
+            ("table_failure", stop_text(table, reason)),
+            ("table_remedy", STOP_REMEDY.to_owned()),
+        ]);
+    }
+    facts
+}
+
+impl<S: KeyedStore> KeyedWriter<S> {
+    pub(super) fn publish_status(&mut self) {
+        let layer = self.store.layer().map(|layer| layer.status()).unwrap_or_default();
+        let departed = self.reporter.departed_tables();
+        let mut status = CopyStatus::default();
+        let mut stops = Stops::new();
+        let mut cascades = Vec::new();
+        for (name, table) in &self.committed.tables {
+            let source = table.source.as_str();
+            if table.is_uncaptured || departed.contains(source) {
+                continue;
+            }
+            if let Some(reason) = &table.stop {
+                stops.insert(source, reason.as_str());
+                continue;
+            }
+
+            status.add_defect(&format!("copy {name}"), source, &table.state);
+            self.add_differing_rows(table, &mut status);
+            if table.state.defect() == Some(Defect::UnloggedCascade) {
+                cascades.push(source);
+            }
+        }
+
+        layer.copies.iter().for_each(|copy| self.add_differing_rows(copy, &mut status));
+        layer.waiting.iter().for_each(|table| status.add_incomplete(table));
+        for (table, reason) in &layer.stops {
+            stops.entry(table).or_insert(reason);
+        }
+        for (table, warning) in &layer.reviews {
+            status.warn(warning_code::NEEDS_REVIEW, table, warning.clone());
+        }
+        for place in &self.upkeep.leftovers.reported {
+            // A store without containers, such as Redis, has only a prefix of keys.
+            let (subject, data) = match place.container.as_str() {
+                "" => (place.ids.prefix(), "rows under the prefix"),
+                index => (index, "index"),
+            };
+            let warning = format!(
+                "the target still has {data} {subject} from an earlier copy, which no table updates \
+                 now; delete that data, or acknowledge this warning to keep it"
+            );
+            status.warn(warning_code::NEEDS_REVIEW, subject, warning);
+        }
+
+        let mut facts = facts_with_stops(status, &stops, self.swept_rows);
+        if !cascades.is_empty() {
+            facts.push((PENDING_CASCADES_FACT, json!(cascades).to_string()));
+        }
+        facts.extend(layer.facts);
+        self.reporter.publish(self.rows, facts);
+    }
+
+    /// Reports the rows that a copy has kept, and those that the store has rejected.
+    fn add_differing_rows<'a>(&self, table: &'a CopiedTable, status: &mut CopyStatus<'a>) {
+        let source = table.source.as_str();
+        status.add_kept_rows(source, &table.state);
+        if !table.rejected.is_empty()
+            && let Some(warning) = table.rejected.warning(source, &self.snapshot_step(source))
+        {
+            status.warn(warning_code::COPY_INCOMPLETE, source, warning);
+            status.add_incomplete(source);
+        }
+    }
+
+    /// Returns the end of a remedy that reads a table again.
+    fn snapshot_step(&self, table: &str) -> String {
+        match rebuilds_of(&self.reporter).pipeline() {
+            Some(pipeline) => format!("{DISCARDS}: {}", Action::snapshot(table).of(pipeline)),
+            None => format!("{DISCARDS}: highwater snapshot"),
+        }
+    }
+}

@@ -1,0 +1,174 @@
+//! The work that no record causes: noticing a lost state or copy, retrying stopped tables and
+//! postponed writes, hiding excluded columns, and requesting reads.
+//!
+//! A *read* is a snapshot of one table, which repairs its copy's defect. No read is requested for a
+//! table that is *stopped*, whose records the sink leaves out; *uncaptured*, which the source no
+//! longer reads; or *departed*, which has left the sink's selection.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use highwater_cdc::schema::internal::is_excluded;
+use highwater_connector::{TableDescription, schema_topic};
+use highwater_sink_task::Traffic;
+use tokio::time::Instant;
+
+use super::KeyedStore;
+use super::leftovers::Leftovers;
+use super::writer::KeyedWriter;
+use crate::Result;
+use crate::reread::Rereads;
+use crate::state::Defect;
+
+const INTERVAL: Duration = Duration::from_secs(5);
+
+/// One task's timer for this work, and the progress that it keeps between runs.
+pub(super) struct Upkeep {
+    due: Instant,
+    pub(super) rereads: Rereads,
+    pub(super) leftovers: Leftovers,
+}
+
+impl Default for Upkeep {
+    fn default() -> Self {
+        Self {
+            due: Instant::now() + INTERVAL,
+            rereads: Rereads::default(),
+            leftovers: Leftovers::default(),
+        }
+    }
+}
+
+impl Upkeep {
+    /// Returns true once in each interval.
+    pub(super) fn is_due(&mut self) -> bool {
+        let is_due = Instant::now() >= self.due;
+        if is_due {
+            self.due = Instant::now() + INTERVAL;
+        }
+        is_due
+    }
+}
+
+impl<S: KeyedStore> KeyedWriter<S> {
+    /// Runs between two source transactions. Its changes to the state are not committed yet.
+    pub(super) async fn run_upkeep(&mut self, traffic: Traffic) -> Result<()> {
+        // A difference means that the store has lost commits, or that another task has committed.
+        if self.store.state().await? != Some(self.committed.to_json()) {
+            let what = "the target has lost or changed the sink's state, so the task starts again";
+            return Err(S::ERRORS.interrupted(what));
+        }
+
+        // An index that was deleted or recreated has another instance. `reopen` then records a
+        // defect.
+        let names: Vec<_> = self.state.tables.keys().cloned().collect();
+        for name in &names {
+            if !self.has_same_instance(name).await? {
+                self.reopen(name).await?;
+            }
+        }
+        // Without a cached layout, the next row of a stopped table tries to place it again.
+        let tables = &self.state.tables;
+        self.layouts.retain(|_, it| tables.get(&it.name).is_some_and(|it| it.stop.is_none()));
+
+        // The newest descriptions apply only at the end of the trail. Unread records can have
+        // earlier columns.
+        if traffic == Traffic::CaughtUp {
+            self.follow_newest_versions(&names).await?;
+        }
+        self.retry_postponed().await?;
+        self.request_reads().await?;
+        self.review_leftovers().await
+    }
+
+    /// Returns true if the state has changed since the last commit, or the store has work left for
+    /// one.
+    pub(super) fn needs_commit(&mut self) -> bool {
+        let has_work = self.store.layer().is_some_and(|layer| layer.needs_commit());
+        has_work || self.state.to_json() != self.committed.to_json()
+    }
+
+    /// Removes the tables and columns that have gone without a record, and retries stopped tables.
+    async fn follow_newest_versions(&mut self, names: &[String]) -> Result<()> {
+        let mut all = self.context.table_descriptions(&schema_topic(&self.trail.topic)).await?;
+        all.sort_by_key(|description| description.identity.revision);
+        let newest: BTreeMap<_, _> =
+            all.iter().filter_map(|it| Some((it.identity.id.as_ref()?, it))).collect();
+
+        for name in names {
+            let id = self.state.tables.get(name).and_then(|table| table.id.as_ref());
+            if let Some(description) = id.and_then(|id| newest.get(id)).copied() {
+                self.follow_newest(name, description).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Applies the newest description of one copy's table: removes a dropped table, removes the
+    /// columns that are now excluded, and retries a stopped table.
+    async fn follow_newest(&mut self, name: &str, newest: &TableDescription) -> Result<()> {
+        let Some(table) = self.state.tables.get_mut(name) else { return Ok(()) };
+        // A rebuilt or displaced table has a successor of the same name, which takes over the
+        // documents.
+        let identity = &newest.identity;
+        let is_gone = identity.is_dropped && !identity.is_rebuilt && !identity.is_displaced;
+        // The sink may have missed the drop's record. If a captured copy has another name, a rename
+        // before the drop is still unread, so the copy stays for now.
+        if is_gone && (table.source == newest.table || table.is_uncaptured) {
+            return self.remove_where(|it| it.copy.name == name).await;
+        }
+
+        // No row may arrive to resume a stopped table, so it is tried with its newest columns.
+        let should_retry = table.stop.is_some()
+            && table.source == newest.table
+            && !newest.identity.is_dropped
+            && !newest.columns.is_empty()
+            && !self.reporter.departed_tables().contains(&table.source);
+
+        if let Some(rewrite) = table.remove_columns(|column| is_excluded(&newest.identity, column))
+        {
+            self.forget_layouts(name);
+            self.rewrite(name, &rewrite).await?;
+        }
+        if should_retry {
+            let layout = self.layout_of(newest.clone());
+            self.follow(&layout).await?;
+        }
+        Ok(())
+    }
+
+    /// Requests the reads that repair copies.
+    async fn request_reads(&mut self) -> Result<()> {
+        let departed = self.reporter.departed_tables();
+        let mut wanted = BTreeMap::new();
+        for table in self.committed.tables.values() {
+            // A skipped change needs an operator, because a read would meet the same cause.
+            if let Some(defect) = table.state.defect()
+                && defect != Defect::SkippedChange
+                && table.stop.is_none()
+                && !table.is_uncaptured
+                && !departed.contains(&table.source)
+            {
+                wanted.insert(table.source.clone(), defect);
+            }
+        }
+        // A store that joins rows to documents can need the read of a table that has no defect.
+        for table in self.store.layer().map(|layer| layer.awaited_tables()).unwrap_or_default() {
+            wanted.entry(table).or_insert(Defect::Replaced);
+        }
+
+        let next_offset = self.committed.checkpoint.next_offset.unwrap_or(0);
+        let rereads = &mut self.upkeep.rereads;
+        let uncaptured =
+            rereads.request(&*self.context, &self.trail.topic, next_offset, &wanted).await?;
+        for table in self.state.tables.values_mut() {
+            table.is_uncaptured |= uncaptured.contains(&table.source);
+        }
+        if let Some(layer) = self.store.layer() {
+            layer.note_uncaptured(&uncaptured);
+        }
+        // Without a cached layout, the table's next row marks it as captured again.
+        self.layouts.retain(|source, _| !uncaptured.contains(source));
+        Ok(())
+    }
+}

@@ -1,0 +1,71 @@
+//! The sink task for copies of tables, in which each change takes effect once.
+//!
+//! [`ApplyTask`] drops repeated records, finds the ends of source transactions, queues records,
+//! decides when to commit, and reports only what the target has confirmed. A sink implements the
+//! three traits that know its target:
+//!
+//! - [`Store`] connects, and claims the checkpoints.
+//! - [`Reader`] decodes records while the previous batch is being written.
+//! - [`Destination`] writes batches, and commits them with their checkpoints.
+//!
+//! [`selection`] narrows a shared trail to the tables and columns of one sink. [`net`] reduces a
+//! batch to one change per key.
+//!
+//! No rollback is required. After any failure the destination is dropped, and the next task claims
+//! the checkpoints again. [`conformance`] has the scenarios that every sink must pass, and
+//! `testing/examples/json-destination` is a complete example.
+//!
+//! ```
+//! use highwater_connector::SinkTask;
+//! use highwater_sink_task::{ApplyTask, Store};
+//!
+//! // The body of `SinkConnector::task`.
+//! fn task(store: impl Store) -> Box<dyn SinkTask> {
+//!     Box::new(ApplyTask::new(store))
+//! }
+//! ```
+
+mod change;
+mod checkpoint;
+pub mod conformance;
+mod destination;
+mod direct;
+mod entry;
+pub mod net;
+mod policy;
+mod progress;
+mod queue;
+mod reader;
+mod rebuild;
+mod removal;
+mod round;
+pub mod selection;
+mod sequencer;
+mod store;
+mod task;
+mod writer;
+
+pub use change::{Change, ChangeReader};
+pub use checkpoint::StoredCheckpoint;
+pub use destination::{Destination, Traffic, Written};
+pub use entry::Entry;
+pub use policy::CommitPolicy;
+pub use progress::Reporter;
+pub use reader::{Decoded, Reader};
+pub use round::Round;
+pub use store::{Claim, ErrorCodes, Store};
+pub use task::ApplyTask;
+
+/// Items for Highwater's other crates. They can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::direct::{Receipt, RowStream, Sequel, TableOffer, TakenOffer, offer_id};
+    pub use crate::progress::rebuilds_of;
+    pub use crate::rebuild::Rebuilds;
+    pub use crate::removal::{
+        KeptRows, OtherWriter, REPAIRED_ROWS_FACT, Removal, ReplacingRead, SWEPT_ROWS_FACT,
+        kept_rows_facts, review, review_truncation,
+    };
+}
+
+type Result<T> = std::result::Result<T, highwater_connector::ConnectorError>;

@@ -1,0 +1,199 @@
+//! The SQL sink's implementation of `SinkConnector`.
+
+use std::collections::BTreeMap;
+
+use async_trait::async_trait;
+use highwater_connector::{
+    Config, ConfigDef, ConnectorError, ErrorKind, Finding, Problem, Replay, Severity,
+    SinkConnector, SinkTask, TopicPartition, WorkerOptions,
+};
+use highwater_sink_task::selection::Selection;
+use highwater_sink_task::{ApplyTask, Store};
+
+use crate::error::code;
+use crate::shared::settings::{
+    InsertMode, KeyMode, Settings, WriteMode, confluent, keys, url_warnings,
+};
+use crate::shared::target::Target;
+use crate::write::{Handovers, SqlStore};
+
+/// The JDBC or SQL sink that a connector acts as. This determines its class name, configuration
+/// keys and defaults.
+#[derive(Clone, Copy)]
+enum SinkClass {
+    Highwater,
+    Debezium,
+    Confluent,
+}
+
+/// The SQL sink, under Highwater's class name or under that of Debezium's or Confluent's JDBC sink.
+pub struct SqlSinkConnector {
+    definition: ConfigDef,
+    class: SinkClass,
+    handovers: Handovers,
+}
+
+impl SqlSinkConnector {
+    /// Creates the sink with Highwater's class name and defaults, which keep each target table
+    /// equal to its source table.
+    pub fn new() -> Self {
+        Self::of_class(keys::highwater(), SinkClass::Highwater)
+    }
+
+    /// Returns the sink with the class name, the keys and the defaults of Debezium's JDBC sink.
+    pub fn debezium() -> Self {
+        Self::of_class(keys::debezium(), SinkClass::Debezium)
+    }
+
+    /// Returns the sink with the class name, the keys and the defaults of Confluent's JDBC sink.
+    pub fn confluent() -> Self {
+        Self::of_class(keys::confluent(), SinkClass::Confluent)
+    }
+
+    fn of_class(definition: ConfigDef, class: SinkClass) -> Self {
+        Self { definition, class, handovers: Handovers::default() }
+    }
+
+    /// Returns the target of one task, without connecting.
+    ///
+    /// # Errors
+    /// If the settings contradict each other.
+    pub fn store(&self, config: &Config) -> Result<impl Store + use<>, ConnectorError> {
+        Ok(SqlStore::new(self.settings(config)?, self.handovers.clone()))
+    }
+
+    fn checked(&self, config: &Config) -> Result<Settings, Problem> {
+        match self.class {
+            SinkClass::Highwater => Settings::new(config, false),
+            SinkClass::Debezium => Settings::new(config, true),
+            SinkClass::Confluent => confluent::settings(&self.definition, config),
+        }
+    }
+
+    fn settings(&self, config: &Config) -> Result<Settings, ConnectorError> {
+        self.checked(config).map_err(|Problem { key, message }| {
+            let what = format!("{key} {message}");
+            let remedy = format!("correct {key}");
+            ConnectorError::stop("CONFIG_INVALID", ErrorKind::Configuration, what, remedy)
+        })
+    }
+}
+
+impl Default for SqlSinkConnector {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+#[async_trait]
+impl SinkConnector for SqlSinkConnector {
+    fn classes(&self) -> &'static [&'static str] {
+        match self.class {
+            SinkClass::Confluent => &["io.confluent.connect.jdbc.JdbcSinkConnector"],
+            SinkClass::Debezium => {
+                &["io.debezium.connector.jdbc.JdbcSinkConnector", "JdbcSinkConnector", "JdbcSink"]
+            }
+            SinkClass::Highwater => {
+                &["io.highwater.sql.SqlSinkConnector", "SqlSinkConnector", "SqlSink", "sql-sink"]
+            }
+        }
+    }
+
+    fn version(&self) -> &'static str {
+        env!("CARGO_PKG_VERSION")
+    }
+
+    fn config(&self) -> &ConfigDef {
+        &self.definition
+    }
+
+    fn keeps_nulls(&self) -> bool {
+        true
+    }
+
+    fn applies_defaults(&self, config: &Config) -> bool {
+        self.checked(config).is_ok_and(|settings| settings.applies_defaults())
+    }
+
+    fn problems(&self, config: &Config) -> Vec<Problem> {
+        let settings = match self.checked(config) {
+            Ok(settings) => settings,
+            Err(problem) => return vec![problem],
+        };
+        let source = settings.schema_copy.source.as_ref();
+        let of_source = source.and_then(|source| source.iam_problem("schema.source.url"));
+        settings.address.iam_problem("connection.url").into_iter().chain(of_source).collect()
+    }
+
+    fn warnings(&self, config: &Config) -> Vec<Finding> {
+        let mut findings = Vec::new();
+        let keys = self.definition.keys().iter().map(|key| key.name);
+        for key in keys.filter(|key| matches!(*key, "connection.url" | "schema.source.url")) {
+            findings.extend(url_warnings(config.text(key)).into_iter().map(|warning| {
+                Finding::new(
+                    Severity::Warning,
+                    code::URL_AMBIGUOUS,
+                    format!("{key}: {warning}"),
+                    "the connection is less protected than other drivers would make it",
+                    format!("state the TLS mode in {key}"),
+                )
+            }));
+        }
+        findings
+    }
+
+    fn conflicts(&self, config: &Config, worker: WorkerOptions) -> Vec<Problem> {
+        Vec::from_iter(Selection::read(config).ok().and_then(|lists| lists.conflict(worker)))
+    }
+
+    fn replay(&self, config: &Config) -> Replay {
+        let replaces_rows = |settings: &Settings| {
+            settings.write_mode != WriteMode::History
+                && settings.insert_mode != InsertMode::Insert
+                && !matches!(settings.key_mode, KeyMode::Kafka | KeyMode::None)
+        };
+        match self.checked(config).ok().filter(replaces_rows) {
+            Some(settings) => Replay::Reread { removes_rows: settings.deletes && settings.sweeps },
+            None => {
+                Replay::Unsupported("it appends rows, so reading them again would add duplicates")
+            }
+        }
+    }
+
+    async fn alter_offsets(
+        &self,
+        config: &Config,
+        wanted: &BTreeMap<TopicPartition, Option<i64>>,
+    ) -> Result<(), ConnectorError> {
+        Ok(Target::connect(&self.settings(config)?).await?.move_checkpoints(wanted).await?)
+    }
+
+    fn task(&self, config: &Config) -> Result<Box<dyn SinkTask>, ConnectorError> {
+        Ok(Box::new(ApplyTask::new(self.store(config)?)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tls_true_warns_unless_the_url_decides_about_verification() {
+        for sink in
+            [SqlSinkConnector::new(), SqlSinkConnector::debezium(), SqlSinkConnector::confluent()]
+        {
+            for (query, count) in [
+                ("tls=true", 1),
+                ("tls=true&ssl-mode=preferred", 1),
+                ("tls=true&ssl-mode=REQUIRED", 0),
+                ("tls=true&ssl-mode=verify_identity", 0),
+                ("tls=true&ssl-ca=/ca.pem", 0),
+                ("tls=skip-verify", 0),
+            ] {
+                let given = [("connection.url".to_owned(), format!("mysql://h/d?{query}"))].into();
+                let config = sink.config().parse(&given, &[]).unwrap();
+                assert_eq!(sink.warnings(&config).len(), count, "{query}");
+            }
+        }
+    }
+}
