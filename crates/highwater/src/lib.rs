@@ -18,7 +18,7 @@ mod settings;
 
 use std::process::ExitCode;
 
-use highwater_database::internal::{IamPolicy, set_iam_policy};
+use highwater_database::{IamPolicy, set_iam_policy};
 use highwater_pipeline_traits::error::OUTPUT_CLOSED;
 
 use crate::cli::args::Cli;

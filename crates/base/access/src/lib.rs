@@ -52,33 +52,18 @@ pub use authn::token::{NewToken, Token};
 pub use authn::verifier::Verifier;
 pub use authz::grant::Grant;
 pub use authz::operation::Operation;
+pub use authz::pipeline::PipelineParts;
 pub use authz::principal::Principal;
 pub use authz::resource::{Kind, Resource, is_internal};
 pub use authz::role::Role;
 pub use error::AccessError;
 pub use login::{Login, Step};
+pub use pipeline_grants::{
+    has_pipeline_grant, is_pipeline_granted, operates_destination, operates_pipeline_of,
+    read_pipelines_with, refresh_pipelines,
+};
 pub use session::Session;
 pub use sight::{sees_all_parts, sees_row_data, sees_whole_pipelines};
 pub use users::file::{Contents, UsersFile, check_name};
 pub use users::user::{User, Users};
 pub use users::visible_columns::VisibleColumns;
-
-/// Items for Highwater's other crates. They can change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::authz::pipeline::PipelineParts;
-    pub use crate::pipeline_grants::{
-        has_pipeline_grant, is_pipeline_granted, operates_destination, operates_pipeline_of,
-        read_pipelines_with, refresh_pipelines,
-    };
-}
-
-// Former names.
-pub use {
-    AuthorizationHeader as Authorization, LoginError as Refusal, LoginRateLimit as Attempts,
-    VisibleColumns as Sight,
-};
-
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "renamed to `Session`")]
-pub type Pass = Session;

@@ -42,7 +42,6 @@ impl Address {
     }
 
     /// Returns the IAM login, if tokens replace the password.
-    #[doc(hidden)]
     pub fn iam(&self) -> Option<IamLogin> {
         match self {
             Self::Postgres(login) => login.iam().cloned(),
@@ -51,7 +50,6 @@ impl Address {
     }
 
     /// Returns everything that a server must allow for the IAM login, if there is one.
-    #[doc(hidden)]
     pub fn iam_needs(&self) -> IamNeeds {
         let servers: Vec<_> = match self {
             Self::Postgres(login) => {
@@ -64,7 +62,6 @@ impl Address {
 
     /// Returns a problem with `key` if this process may not use the IAM login. A server must not
     /// store such a login, because a command that reads it has no allow-lists.
-    #[doc(hidden)]
     pub fn iam_problem(&self, key: &str) -> Option<Problem> {
         self.iam()?;
         let why = check_policy(&self.iam_needs()).err()?;

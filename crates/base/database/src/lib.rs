@@ -27,31 +27,21 @@ mod session;
 mod settings;
 mod text;
 mod url;
-mod url_keys;
 
 pub use address::Address;
 pub use engine::{Engine, standard_literal};
+pub use iam::{IAM_KEYS, IAM_REMEDY, IamLogin, IamNeeds, IamPolicy, set_iam_policy};
+pub use keeper::{Keepable, SessionKeeper, SessionLease, delays_shutdown, has_room, is_alive};
+pub use mysql::several::join_statements;
+pub use postgres::fallback::{LoginFailure, log_in, share_tls_fallbacks, tls_fallback_warning};
+pub use postgres::pooler::Pooler;
+pub use postgres::session_settings::{
+    FORMAT_SETTINGS, SERVER_DEPENDENT_SETTINGS, SessionSettings, startup_settings,
+};
+pub use postgres::shutdown::{is_shutting_down, watch_shutdown};
+pub use reuse::reusing_sessions;
+pub use service::{Service, TakesEffect};
 pub use session::{Cause, Error, ReadOnlySession, WritableSession};
 pub use settings::ConnectionSettings;
 pub use text::{Fields, TextRows, texts};
 pub use url::{DatabaseUrl, unwrapped_url, url_scheme};
-
-/// Items for Highwater's other crates. They can change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::iam::{IAM_KEYS, IAM_REMEDY, IamLogin, IamNeeds, IamPolicy, set_iam_policy};
-    pub use crate::keeper::{
-        Keepable, SessionKeeper, SessionLease, delays_shutdown, has_room, is_alive,
-    };
-    pub use crate::mysql::several::join_statements;
-    pub use crate::postgres::fallback::{
-        LoginFailure, log_in, share_tls_fallbacks, tls_fallback_warning,
-    };
-    pub use crate::postgres::pooler::Pooler;
-    pub use crate::postgres::session_settings::{
-        FORMAT_SETTINGS, SERVER_DEPENDENT_SETTINGS, SessionSettings, startup_settings,
-    };
-    pub use crate::postgres::shutdown::{is_shutting_down, watch_shutdown};
-    pub use crate::reuse::reusing_sessions;
-    pub use crate::service::{Service, TakesEffect};
-}

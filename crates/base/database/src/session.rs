@@ -213,7 +213,6 @@ impl ReadOnlySession {
     ///
     /// # Errors
     /// If the connection breaks.
-    #[doc(hidden)]
     pub async fn leading_results(&mut self, queries: &[String]) -> Result<Vec<TextRows>, Error> {
         let EngineSession::MySql(link) = &mut self.link else { return Ok(Vec::new()) };
         let results = link.query_all(queries).await;

@@ -60,7 +60,6 @@ pub fn is_supported(settings: &SourceSettings) -> bool {
 /// The value of [`HEADER`] on the gap record.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct GapHeader {
     /// The ids of the columns whose defaults a reader must have applied.
     pub columns: Vec<String>,

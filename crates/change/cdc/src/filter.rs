@@ -7,15 +7,10 @@ mod work_tables;
 
 use regex::{Regex, RegexBuilder};
 
+pub use column_list::ColumnList;
 pub use highwater_connector::Dialect as Engine;
+pub use optional_columns::{as_required, is_optional_column, optional_column};
 pub use work_tables::{WorkTable, work_table_notice};
-
-/// Items for Highwater's other crates. They can change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use super::column_list::ColumnList;
-    pub use super::optional_columns::{as_required, is_optional_column, optional_column};
-}
 
 /// Regular expressions, each of which must match a whole name.
 #[derive(Clone, Debug, Default)]
@@ -23,9 +18,9 @@ pub struct Patterns(Vec<(String, NameExpression)>);
 
 #[derive(Clone, Debug)]
 struct NameExpression {
-    /// The pattern itself, or all columns of the table if it is a [`ColumnList`](internal::ColumnList).
+    /// The pattern itself, or all columns of the table if it is a [`ColumnList`](ColumnList).
     all: Regex,
-    /// The listed columns, if the pattern is a [`ColumnList`](internal::ColumnList).
+    /// The listed columns, if the pattern is a [`ColumnList`](ColumnList).
     except: Option<Regex>,
 }
 
@@ -51,7 +46,7 @@ impl Patterns {
             builder.case_insensitive(!is_case_sensitive).build()
         };
         let compile = |pattern: &String| {
-            let expression = match internal::ColumnList::parse(pattern).map(|it| it.expressions()) {
+            let expression = match ColumnList::parse(pattern).map(|it| it.expressions()) {
                 Some((all, listed)) => {
                     NameExpression { all: build(&all)?, except: Some(build(&listed)?) }
                 }
@@ -82,7 +77,7 @@ impl Patterns {
         let optional = self
             .0
             .iter()
-            .filter(|(text, regex)| internal::is_optional_column(text) || regex.except.is_some());
+            .filter(|(text, regex)| is_optional_column(text) || regex.except.is_some());
         Self(optional.cloned().collect())
     }
 
@@ -109,8 +104,7 @@ impl Patterns {
         let unused = self.0.iter().filter(|(text, regex)| {
             // The pattern of an optional column also matches `TABLE.`, with the dot.
             let mut tables = names.iter().filter_map(|name| Some(&name[..=name.rfind('.')?]));
-            let has_table =
-                internal::is_optional_column(text) && tables.any(|table| regex.is_match(table));
+            let has_table = is_optional_column(text) && tables.any(|table| regex.is_match(table));
             !has_table && !names.iter().any(|name| regex.all.is_match(name))
         });
         unused.map(|(text, _)| text.as_str()).collect()

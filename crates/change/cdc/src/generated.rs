@@ -31,7 +31,6 @@ impl Inputs {
     }
 
     /// Notes that the table inherits from the tables with these qualified names.
-    #[doc(hidden)]
     pub fn inherit_from(&mut self, tables: impl IntoIterator<Item = String>) {
         self.inherited.extend(tables);
     }
@@ -45,7 +44,6 @@ impl Inputs {
     }
 
     /// Returns the ids of all columns that `column` of `table` reads.
-    #[doc(hidden)]
     pub fn of_column(table: &TableDescription, column: &Column) -> Vec<String> {
         let Some(id) = &column.id else { return Vec::new() };
         Self::of(table).read_by(id).into_iter().cloned().collect()

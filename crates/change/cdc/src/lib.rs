@@ -33,7 +33,6 @@
 //! ```
 
 #[macro_use]
-#[doc(hidden)]
 pub mod mutants;
 
 pub mod apply;
@@ -64,23 +63,18 @@ mod types;
 pub use change::{
     Cell, Change, FieldWriter, Op, Origin, Row, Scratch, SnapshotMark, SourceFields, ValueError,
 };
-
-/// Items for Highwater's other crates. They can change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::columns::dropped::{
-        DROPPED_EXCLUSIONS, DescribedDrops, DroppedExclusions, WithheldPart, excluded_column,
-        has_dropped_column,
-    };
-    pub use crate::direct::cells::{CellReader, InvalidCells, retain_cells};
-    pub use crate::direct::fanout::{Demand, DirectSinks, Fanout, Invitation, RowFormat};
-    pub use crate::direct::outcome::{DirectOutcome, DirectReport};
-    pub use crate::direct::spare::SpareConnections;
-    pub use crate::encode::cells::{CellEncoder, UnsuitableRow};
-    pub use crate::extra_rows::{ExtraRowsFinding, PENDING_CASCADES_FACT};
-    pub use crate::filter::renames::{ListedTables, TableRenames};
-    pub use crate::read_reason::{ReadReason, attach_hidden_rows, has_hidden_rows};
-    pub use crate::rules::filter::add_later_names;
-    pub use crate::snapshot::progress::requested_reads;
-    pub use crate::source::events::{HandledEvent, RecentEvents};
-}
+pub use columns::dropped::{
+    DROPPED_EXCLUSIONS, DescribedDrops, DroppedExclusions, WithheldPart, excluded_column,
+    has_dropped_column,
+};
+pub use direct::cells::{CellReader, InvalidCells, retain_cells};
+pub use direct::fanout::{Demand, DirectSinks, Fanout, Invitation, RowFormat};
+pub use direct::outcome::{DirectOutcome, DirectReport};
+pub use direct::spare::SpareConnections;
+pub use encode::cells::{CellEncoder, UnsuitableRow};
+pub use extra_rows::{ExtraRowsFinding, PENDING_CASCADES_FACT};
+pub use filter::renames::{ListedTables, TableRenames};
+pub use read_reason::{ReadReason, attach_hidden_rows, has_hidden_rows};
+pub use rules::filter::add_later_names;
+pub use snapshot::progress::requested_reads;
+pub use source::events::{HandledEvent, RecentEvents};

@@ -12,10 +12,9 @@ use highwater_connector::{LogRecord, NO_CASCADE_HEADER, SourceRecord};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::Cell;
-use crate::baseline;
 use crate::schema::TableSchema;
 use crate::source::Job;
+use crate::{Cell, baseline};
 
 /// The name of the header that has the sink for which a record was written.
 pub const HEADER: &str = crate::header_names::REPAIR;
@@ -31,7 +30,6 @@ const SIGNAL_TYPE: &str = "repair";
 
 /// The request for a repair of one table. Its JSON is a stored format: fields may only be added.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Repair {
     /// A text that no other repair has.
     pub id: String,

@@ -19,7 +19,6 @@ open_enum! {
 
 /// The state of a sink's audit.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct AuditOverview {
     /// The worst result among the tables.
     pub state: AuditState,
@@ -62,7 +61,6 @@ pub struct AuditOverview {
 
 /// The audit's result for one table.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct TableAudit {
     /// The result of its latest comparison.
     pub state: AuditState,
@@ -76,7 +74,6 @@ pub struct TableAudit {
 
 /// A table that differs, or that could not be compared.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct AuditedTable {
     /// Its name in the source.
     pub table: String,

@@ -11,7 +11,6 @@ use crate::problem::ErrorObject;
 /// A request for a backup.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct BackupRequest {
     /// A folder under `backup.dir`. A relative path starts there.
     pub dir: PathBuf,
@@ -20,7 +19,6 @@ pub struct BackupRequest {
 /// A request to restore one topic.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct RestoreRequest {
     /// A backup under `backup.dir`, or `archive.dir`.
     pub dir: PathBuf,
@@ -48,7 +46,6 @@ open_enum! {
 /// The latest backup or restore.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "{T}Job")]
-#[non_exhaustive]
 pub struct CopyJob<T> {
     /// The backup's folder.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -71,7 +68,6 @@ pub struct CopyJob<T> {
 
 /// A finished backup.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct BackupResult {
     /// Its folder.
     pub dir: PathBuf,
@@ -89,7 +85,6 @@ pub struct BackupResult {
 
 /// A finished restore.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct RestoreResult {
     /// The restored topics.
     pub topics: Vec<String>,

@@ -7,7 +7,6 @@ use crate::json::open_enum;
 
 /// The selection of a page of dead letters.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct DeadLetterQuery {
     /// The ID after which the page starts.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -34,7 +33,6 @@ open_enum! {
 
 /// A page of dead letters.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct DeadLetters {
     /// The dead-letter topic.
     pub topic: String,
@@ -60,7 +58,6 @@ open_enum! {
 
 /// A record that a sink has skipped. Its cause and origin are null if they were not stored.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct DeadLetter {
     /// `OFFSET` or `PARTITION:OFFSET` in the dead-letter topic.
     pub id: String,
@@ -87,7 +84,6 @@ pub struct DeadLetter {
 /// The letters to replay or dismiss.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct DeadLetterIds {
     /// From 1 to 500 IDs.
     pub ids: Vec<String>,
@@ -95,7 +91,6 @@ pub struct DeadLetterIds {
 
 /// The results of a replay or dismissal.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct DeadLetterResults {
     /// The consequences of the replay.
     pub note: Option<String>,
@@ -123,7 +118,6 @@ open_enum! {
 
 /// The result for one letter.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct LetterResult {
     /// The effect.
     pub state: LetterResolution,
@@ -136,7 +130,6 @@ pub struct LetterResult {
 
 /// The latest requests of a webhook's task.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct Attempts {
     /// The requests, newest first.
     pub attempts: Vec<Attempt>,
@@ -144,7 +137,6 @@ pub struct Attempts {
 
 /// One HTTP request of a webhook.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct Attempt {
     /// The time at which it was sent.
     pub at: String,
@@ -181,7 +173,6 @@ pub struct Attempt {
 /// The request to send again.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct AttemptId {
     /// The idempotency key of one of the task's latest requests.
     pub id: String,
@@ -190,7 +181,6 @@ pub struct AttemptId {
 /// A made-up row, which a webhook sends as an insert.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Sample {
     /// The table, such as `public.orders`.
     pub table: String,
@@ -203,7 +193,6 @@ pub struct Sample {
 
 /// The row that a record in a webhook's request is about.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct AttemptRow {
     /// The table.
     pub table: String,

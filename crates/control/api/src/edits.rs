@@ -8,7 +8,6 @@ use serde_json::Value;
 
 /// The options of a preview.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct EditQuery {
     /// Whether to contact the source or target with the new configuration.
     #[serde(default, deserialize_with = "crate::scalar::truth")]
@@ -23,7 +22,6 @@ pub struct EditQuery {
 
 /// The effects of a patch. Secrets are masked.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct EditPlan {
     /// The stored configuration.
     pub stored: BTreeMap<String, String>,
@@ -50,7 +48,6 @@ pub struct EditPlan {
 
 /// One changed key.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct KeyChange {
     /// Its name.
     pub key: String,
@@ -62,7 +59,6 @@ pub struct KeyChange {
 
 /// An invalid setting.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct KeyProblem {
     /// Its name.
     pub key: String,

@@ -6,7 +6,6 @@ use serde_json::Value;
 
 /// The answer of a running process.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct Liveness {
     /// Always true.
     pub live: bool,
@@ -16,7 +15,6 @@ pub struct Liveness {
 
 /// The answer of a server that accepts requests.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct Ready {
     /// Always true.
     pub ready: bool,
@@ -28,7 +26,6 @@ pub struct Ready {
 
 /// The answer of a server that is starting or stopping.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct NotReady {
     /// `starting` or `stopping`.
     pub status: String,
@@ -53,7 +50,6 @@ pub struct NotReady {
 
 /// The readiness of one component.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct ComponentReadiness {
     /// The component's name.
     pub part: String,
@@ -65,7 +61,6 @@ pub struct ComponentReadiness {
 
 /// The results of the diagnostic checks.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct DoctorReport {
     /// The number of errors.
     pub errors: usize,
@@ -80,7 +75,6 @@ pub struct DoctorReport {
 
 /// The address for Kafka clients.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct KafkaAddress {
     /// The bootstrap servers, such as `127.0.0.1:9092`.
     pub bootstrap: Option<String>,

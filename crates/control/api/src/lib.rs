@@ -11,9 +11,9 @@
 //! `Option<Option<T>>` is absent, null or a value.
 //!
 //! ```
-//! use highwater_api::{build, snapshots::SnapshotRequest};
+//! use highwater_api::{ snapshots::SnapshotRequest};
 //!
-//! let request = build!(SnapshotRequest { tables: vec!["public.orders".to_owned()] });
+//! let request = SnapshotRequest { tables: vec!["public.orders".to_owned()], ..Default::default() };
 //! assert_eq!(serde_json::json!(request).to_string(), r#"{"tables":["public.orders"]}"#);
 //! ```
 
@@ -46,26 +46,8 @@ pub mod topics;
 pub mod verify;
 pub mod warnings;
 
+pub use connect::{
+    ConnectorDirection, ConnectorOffset, ConnectorOffsets, ConnectorState, ConnectorStatus,
+    InstanceStatus, TaskStatus, connect_schemas,
+};
 pub use json::{Received, scalar};
-
-/// Items for Highwater's other crates. They can change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::connect::{
-        ConnectorDirection, ConnectorOffset, ConnectorOffsets, ConnectorState, ConnectorStatus,
-        InstanceStatus, TaskStatus, connect_schemas,
-    };
-}
-
-/// Builds a `#[non_exhaustive]` struct, whose literal other crates cannot write. The fields that are
-/// not named have their defaults.
-#[macro_export]
-macro_rules! build {
-    (@value $field:ident) => { $field };
-    (@value $field:ident $value:expr) => { $value };
-    ($($name:ident)::+ { $($field:ident $(: $value:expr)?),+ $(,)? }) => {{
-        let mut built = $($name)::+::default();
-        $(built.$field = $crate::build!(@value $field $($value)?);)+
-        built
-    }};
-}

@@ -11,7 +11,6 @@ use crate::overview::{Concern, Condition};
 // It has no `Debug`, because it can hold secrets.
 #[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct FileRequest {
     /// The file's content, in YAML or JSON.
     pub text: String,
@@ -40,7 +39,6 @@ pub struct FileRequest {
 /// A request to delete a pipeline. Without consent, the answer has only the plan.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct DeleteRequest {
     /// The `hash` of the plan to which the caller consents.
     pub approve: Option<String>,
@@ -56,7 +54,6 @@ pub struct DeleteRequest {
 /// A request to recover a pipeline. Without consent, the answer has only the plan.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct RecoverRequest {
     /// The `hash` of the plan to which the caller consents.
     pub approve: Option<String>,
@@ -95,7 +92,6 @@ impl Effect {
 
 /// One step of a plan.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct PlanStep {
     /// Its kind.
     pub effect: Effect,
@@ -121,7 +117,6 @@ open_enum! {
 
 /// A plan, and whether it has run.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct PipelinePlan {
     /// The pipeline's name.
     pub name: String,
@@ -145,7 +140,6 @@ pub struct PipelinePlan {
 
 /// A few rows of a table, as one destination would get them.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct TablePreview {
     /// The destination's name in the file.
     pub destination: String,
@@ -175,7 +169,6 @@ open_enum! {
 
 /// The pipelines whose sources the user may describe.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct PipelineList {
     /// The pipelines, by name.
     pub pipelines: Vec<PipelineStatus>,
@@ -183,7 +176,6 @@ pub struct PipelineList {
 
 /// A source with its destinations.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct PipelineStatus {
     /// Its name, which is also that of its source connector.
     pub name: String,
@@ -222,7 +214,6 @@ pub struct PipelineStatus {
 
 /// A pipeline's source, or one of its destinations.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct PartStatus {
     /// Its name in the pipeline's file.
     pub name: String,
@@ -250,7 +241,6 @@ pub struct PartStatus {
 
 /// A cut-over that has released its target to applications.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct RecordedCutover {
     /// The sink that has filled the target.
     pub sink: String,
@@ -260,7 +250,6 @@ pub struct RecordedCutover {
 
 /// The cut-overs that a server has recorded. They outlive their pipelines.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct CutoverList {
     /// The cut-overs, by sink.
     pub cutovers: Vec<RecordedCutover>,
@@ -268,7 +257,6 @@ pub struct CutoverList {
 
 /// A pipeline as a file.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct PipelineFile {
     /// The file's content, in YAML. Stored secrets are masked.
     pub text: String,
@@ -276,7 +264,6 @@ pub struct PipelineFile {
 
 /// The result of pausing or resuming a pipeline.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct Steered {
     /// The connectors whose state was changed.
     pub connectors: Vec<String>,

@@ -13,7 +13,6 @@ use crate::scalar::Text;
 /// A request for a plan.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct MoveRequest {
     /// The position, time or keyword to move to, in at most 64 KiB.
     pub to: String,
@@ -25,7 +24,6 @@ pub struct MoveRequest {
 /// A request to apply a plan.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct MoveApproval {
     /// As in the request for the plan.
     pub to: String,
@@ -50,7 +48,6 @@ pub struct MoveApproval {
 
 /// The offsets before or after a move.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct MovePosition {
     /// Their meaning, in sentences.
     pub words: Vec<String>,
@@ -90,7 +87,6 @@ open_enum! {
 
 /// The records that a move repeats or skips.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct MoveCount {
     /// Their number.
     pub records: Option<String>,
@@ -102,7 +98,6 @@ pub struct MoveCount {
 
 /// The confirmations that a move needs.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct MoveNeeds {
     /// The text that the approval must repeat, if records are skipped.
     pub allow_skip: Option<String>,
@@ -110,7 +105,6 @@ pub struct MoveNeeds {
 
 /// The consequences of a move.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct MovePlan {
     /// The connector's name.
     pub connector: String,
@@ -143,7 +137,6 @@ pub struct MovePlan {
 
 /// An applied move.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct MoveResult {
     /// The earlier offsets.
     pub before: MovePosition,
@@ -157,7 +150,6 @@ pub struct MoveResult {
 
 /// A connector's recorded moves.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct MoveHistory {
     /// The moves, newest first.
     pub moves: Vec<RecordedMove>,
@@ -165,7 +157,6 @@ pub struct MoveHistory {
 
 /// One move in the history.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct RecordedMove {
     /// Its time.
     pub at: String,

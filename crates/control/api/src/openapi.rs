@@ -12,7 +12,6 @@ use crate::routes::{Route, reference};
 /// Marks a request to a server that has all routes. A worker without a server has only some, and
 /// describes only those.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct AllRoutes;
 
 /// Adds routes and their schemas to an OpenAPI document.

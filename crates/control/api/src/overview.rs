@@ -17,7 +17,6 @@ use crate::warnings::WarningDetails;
 
 /// Everything that the user may describe.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct ServerOverview {
     /// The time of the report.
     pub at: String,
@@ -43,7 +42,6 @@ pub struct ServerOverview {
 
 /// The embedded log's disk use, or the address of Apache Kafka.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct LogOverview {
     /// The address of Apache Kafka.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -117,7 +115,6 @@ open_enum! {
 
 /// One connector. A sink's rate and lag refer to what its target has confirmed.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct ConnectorOverview {
     /// Its name.
     pub name: String,
@@ -201,7 +198,6 @@ impl Hold {
 
 /// The data that a source retains, such as WAL.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct HoldDetails {
     /// A description.
     pub says: Option<String>,
@@ -217,7 +213,6 @@ pub struct HoldDetails {
 
 /// A connector's metrics at one time.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct ChartPoint {
     /// The time.
     pub at: String,
@@ -229,7 +224,6 @@ pub struct ChartPoint {
 
 /// A change of a connector's state.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct StateChange {
     /// The time at which it was noticed.
     pub at: String,
@@ -285,7 +279,6 @@ open_enum! {
 
 /// One reason for a pipeline's condition.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct Concern {
     /// Its subject.
     pub kind: ConcernKind,
@@ -331,7 +324,6 @@ open_enum! {
 
 /// A set of topics, with the steps that write and read them.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct PipelineOverview {
     /// The kind and name of its first step, such as `source-shop`.
     pub id: String,
@@ -380,7 +372,6 @@ open_enum! {
 
 /// One step of a pipeline, with the rate and lag between the step and the topics.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct Step {
     /// Its kind.
     pub kind: StepKind,

@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 // It has no `Debug`, because it can hold secrets.
 #[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct EditRequest {
     /// A destination to add.
     pub add: Option<NewDestination>,
@@ -28,7 +27,6 @@ pub struct EditRequest {
 // It has no `Debug`, because it can hold secrets.
 #[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct NewDestination {
     /// Its name in the pipeline.
     pub name: String,
@@ -51,7 +49,6 @@ pub struct NewDestination {
 /// The tables and columns that a part gains and loses. Everything else stays as it is.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct SelectionEdit {
     /// The destination's name. Null for the source.
     pub destination: Option<String>,
@@ -69,7 +66,6 @@ pub struct SelectionEdit {
 // It has no `Debug`, because it can hold a secret.
 #[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct ShapeEdit {
     /// The destination's name. Null for the source.
     pub destination: Option<String>,
@@ -81,7 +77,6 @@ pub struct ShapeEdit {
 
 /// The choice of a pipeline's part.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct PartQuery {
     /// The name of a destination, which may be a new one. Without it, the part is the source.
     pub destination: Option<String>,
@@ -89,7 +84,6 @@ pub struct PartQuery {
 
 /// The tables among which a part of a pipeline chooses.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct SelectableTables {
     /// The tables. A destination chooses among those that the source captures.
     pub tables: Vec<SelectableTable>,
@@ -102,7 +96,6 @@ pub struct SelectableTables {
 
 /// A table, and whether the part receives it.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct SelectableTable {
     /// Its name, with its schema.
     pub name: String,
@@ -114,7 +107,6 @@ pub struct SelectableTable {
 
 /// A column, and whether the part's list leaves it out.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct SelectableColumn {
     /// Its name.
     pub name: String,

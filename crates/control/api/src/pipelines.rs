@@ -12,7 +12,6 @@ use crate::scalar::present;
 // It has no `Debug`, because it holds secrets.
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct PipelineRequest {
     /// The source's URL.
     pub source: String,
@@ -34,7 +33,6 @@ pub struct PipelineRequest {
 // It has no `Debug`, because it holds secrets.
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct DestinationRequest {
     /// The name of its form. The default is a stream.
     #[serde(rename = "type")]
@@ -54,7 +52,6 @@ pub struct DestinationRequest {
 /// The answer of a pipeline route. A failed operation has the members that it had reached.
 // It has no `Debug`, because it holds secrets.
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct PipelineAnswer {
     /// The pipeline's name.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -92,7 +89,6 @@ pub struct PipelineAnswer {
 
 /// A webhook's test request.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct WebhookTest {
     /// The receiver's scheme, host and port.
     pub origin: String,
@@ -103,7 +99,6 @@ pub struct WebhookTest {
 
 /// A table that the source offers.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct OfferedTable {
     /// Its name.
     pub name: String,
@@ -117,7 +112,6 @@ pub struct OfferedTable {
 
 /// A column that the source offers.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct OfferedColumn {
     /// Its name.
     pub name: String,
@@ -132,7 +126,6 @@ pub struct OfferedColumn {
 
 /// A part of a pipeline.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct PipelinePart {
     /// `connector`, `stream` or `topic`.
     #[serde(rename = "type")]

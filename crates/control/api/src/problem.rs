@@ -6,7 +6,6 @@ use serde_json::Value;
 
 /// The body of an unsuccessful response. Some routes add members.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct ErrorResponse {
     /// The HTTP status.
     pub error_code: u16,
@@ -43,7 +42,6 @@ impl ErrorObject {
 
 /// The members that errors have in common. An error can have more.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct ErrorDetails {
     /// The stable error code.
     pub code: String,
@@ -59,7 +57,6 @@ pub struct ErrorDetails {
 
 /// The members that findings have in common. A finding can have more.
 #[derive(Debug, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct Finding {
     /// The stable code.
     pub code: String,

@@ -30,7 +30,6 @@ open_enum! {
 /// One piece of a remedy. The texts of all steps, joined, are the remedy.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct RemedyStep {
     /// Its kind.
     pub kind: RemedyStepKind,

@@ -7,7 +7,6 @@ use crate::json::open_enum;
 
 /// The plan for the differences of a sink's newest comparison. It has no keys of rows.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct RepairPlan {
     /// The identity of the comparison, which a request for the repair must repeat.
     pub comparison: String,
@@ -38,7 +37,6 @@ open_enum! {
 
 /// The repair of one table.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct TableRepair {
     /// The table's name in the source.
     pub table: String,
@@ -53,7 +51,6 @@ pub struct TableRepair {
 /// The consent to a repair.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct RepairRequest {
     /// The `comparison` of the plan.
     pub comparison: String,
@@ -61,7 +58,6 @@ pub struct RepairRequest {
 
 /// The tables of a sink that need a rebuild, or are getting one.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct RebuildStatus {
     /// The source's names of the tables that an error has stopped, or whose rebuild has failed.
     pub stopped: Vec<String>,
@@ -72,7 +68,6 @@ pub struct RebuildStatus {
 /// The consent to rebuild tables of one sink. Rows that only the target has are removed.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct RebuildRequest {
     /// The tables' qualified names in the source.
     pub tables: Vec<String>,

@@ -19,7 +19,6 @@ pub const PREFIX: &str = "/highwater/v1";
 type Describe = fn(&mut SchemaGenerator) -> Value;
 
 /// One HTTP method on one path.
-#[non_exhaustive]
 pub struct Route {
     /// The method, in lower case.
     pub method: &'static str,

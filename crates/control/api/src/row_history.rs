@@ -9,7 +9,6 @@ use crate::scalar::present;
 
 /// The tables whose rows can be searched in a topic.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct SearchableTables {
     /// The tables, also under their former names.
     pub tables: Vec<SearchableTable>,
@@ -17,7 +16,6 @@ pub struct SearchableTables {
 
 /// A table of a topic.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct SearchableTable {
     /// Its name.
     pub table: String,
@@ -31,7 +29,6 @@ pub struct SearchableTable {
 
 /// A key column.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct KeyColumn {
     /// Its name.
     pub column: String,
@@ -42,7 +39,6 @@ pub struct KeyColumn {
 
 /// A search for one row.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct RowHistoryQuery {
     /// The row's table.
     pub table: String,
@@ -64,7 +60,6 @@ pub struct RowHistoryQuery {
 
 /// One piece of a search.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct RowHistory {
     /// The searched topic.
     pub topic: String,
@@ -98,7 +93,6 @@ pub struct RowHistory {
 
 /// The progress of a search in one partition.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct SearchedRange {
     /// The partition.
     pub partition: usize,
@@ -114,7 +108,6 @@ pub struct SearchedRange {
 
 /// The value of one key column.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct KeyValue {
     /// The column's name.
     pub column: String,
@@ -157,7 +150,6 @@ open_enum! {
 
 /// One entry of a row's history.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct HistoryEntry {
     /// The event.
     pub kind: EntryKind,
@@ -199,7 +191,6 @@ impl HistoryEntry {
 /// A column that differs. A value is a string, or null for SQL NULL. It is absent if it is unknown
 /// or the row did not exist.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct ColumnChange {
     /// The column's name.
     pub name: String,

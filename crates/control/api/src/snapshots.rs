@@ -9,7 +9,6 @@ use crate::scalar::present;
 /// A request to read tables again.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct SnapshotRequest {
     /// The tables, such as `public.orders`.
     pub tables: Vec<String>,
@@ -20,7 +19,6 @@ pub struct SnapshotRequest {
 
 /// The options of a request to read tables again.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct SnapshotQuery {
     /// The reason why a program requests the snapshot by itself. Without one, the request is an
     /// operator's consent to remove the rows that only a copy has.
@@ -31,7 +29,6 @@ pub struct SnapshotQuery {
 /// The reason why a program requests a snapshot by itself.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum SnapshotCause {
     /// A destination has gained tables or columns.
     Change,
@@ -41,7 +38,6 @@ pub enum SnapshotCause {
 
 /// An accepted request or cancellation.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct SnapshotAccepted {
     /// The request's ID.
     pub request: String,
@@ -52,7 +48,6 @@ pub struct SnapshotAccepted {
 
 /// The state of a source's snapshots.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct SnapshotProgress {
     /// The IDs of the requests that no running task has taken.
     pub pending_requests: Vec<String>,
@@ -87,7 +82,6 @@ impl SnapshotState {
 
 /// The snapshot of one table.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct TableSnapshot {
     /// The table's name.
     pub table: String,
@@ -106,7 +100,6 @@ pub struct TableSnapshot {
 
 /// A table whose changes may be missing until its next snapshot.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct StaleTable {
     /// The table's name.
     pub table: String,
@@ -117,7 +110,6 @@ pub struct StaleTable {
 /// A request to wait for a source.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct BarrierRequest {
     /// The ID in the previous response, to continue that wait.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -136,7 +128,6 @@ open_enum! {
 
 /// The result of a wait for a source.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct Barrier {
     /// Whether the wait is over.
     pub state: BarrierState,

@@ -11,7 +11,6 @@ use crate::scalar::present;
 
 /// The streams that the user may describe.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct StreamList {
     /// Their statuses.
     pub streams: Vec<StreamStatus>,
@@ -19,7 +18,6 @@ pub struct StreamList {
 
 /// A stream's status. If its definition cannot be read, `error` replaces the details.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct StreamStatus {
     /// The stream's name.
     pub name: String,
@@ -79,7 +77,6 @@ impl StreamStatus {
 
 /// A client's distance from the end of the trail.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct ClientLag {
     /// The name that the client gave.
     pub consumer: Option<String>,
@@ -89,7 +86,6 @@ pub struct ClientLag {
 
 /// One connection.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct StreamSession {
     /// Its number.
     pub id: String,
@@ -120,7 +116,6 @@ pub struct StreamSession {
 
 /// The offsets of a stream's partition.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct TrailOffsets {
     /// The first retained offset.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -176,7 +171,6 @@ impl Retention {
 
 /// The effect of a stream configuration on a topic's newest records.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct StreamPreview {
     /// The number of records that would be sent.
     pub delivered: usize,
@@ -196,7 +190,6 @@ pub struct StreamPreview {
 
 /// The records of one table in a preview.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct PreviewCounts {
     /// The number that would be sent.
     pub delivered: usize,
@@ -206,7 +199,6 @@ pub struct PreviewCounts {
 
 /// A delivered record.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct PreviewRecord {
     /// Its offset.
     pub offset: String,
@@ -216,7 +208,6 @@ pub struct PreviewRecord {
 
 /// A warning about a stream configuration.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct PreviewWarning {
     /// The stable code.
     pub code: String,
@@ -229,7 +220,6 @@ pub struct PreviewWarning {
 /// A request for a ticket.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct TicketRequest {
     /// The stream to open.
     pub stream: String,
@@ -238,7 +228,6 @@ pub struct TicketRequest {
 /// A single-use login for one WebSocket.
 // It has no `Debug`, because it holds secrets.
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct Ticket {
     /// The value of the parameter `ticket`.
     pub ticket: String,

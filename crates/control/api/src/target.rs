@@ -9,7 +9,6 @@ use crate::problem::ErrorObject;
 
 /// A sink's target and inputs.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct SinkTarget {
     /// The sink's name.
     pub name: String,
@@ -23,7 +22,6 @@ pub struct SinkTarget {
 
 /// A target's address. Parts that do not apply are omitted.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct Place {
     /// The product's name.
     pub system: String,
@@ -55,7 +53,6 @@ impl Place {
 
 /// The records that a sink receives from one source.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct TargetFeed {
     /// The source's name.
     pub source: Option<String>,
@@ -106,7 +103,6 @@ open_enum! {
 
 /// A source table in a target.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct TargetTable {
     /// Its name in the source.
     pub table: String,

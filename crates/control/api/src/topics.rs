@@ -9,7 +9,6 @@ use crate::scalar::present;
 
 /// The topics that the user may describe.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct TopicList {
     /// The topics, by name.
     pub topics: Vec<ListedTopic>,
@@ -17,7 +16,6 @@ pub struct TopicList {
 
 /// One topic.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct ListedTopic {
     /// Its name.
     pub name: String,
@@ -32,7 +30,6 @@ pub struct ListedTopic {
 /// The selection of a page of records.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct RecordQuery {
     /// The partition. The default is the first one that has records.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -63,7 +60,6 @@ open_enum! {
 
 /// Committed records of one partition.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct RecordPage {
     /// The topic.
     pub topic: String,
@@ -90,7 +86,6 @@ pub struct RecordPage {
 
 /// A Kafka record.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct Record {
     /// Its topic.
     pub topic: String,
@@ -129,7 +124,6 @@ pub struct Record {
 
 /// A record's header.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct RecordHeader {
     /// Its name.
     pub name: String,
@@ -143,7 +137,6 @@ pub struct RecordHeader {
 
 /// The row that a change is about.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct ChangedRow {
     /// Its table.
     pub table: String,
@@ -153,7 +146,6 @@ pub struct ChangedRow {
 
 /// The options of a list of tables.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct TableQuery {
     /// The table whose topic is wanted, if each table has its own.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -165,7 +157,6 @@ pub struct TableQuery {
 
 /// The tables that a source has described.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct SourceTables {
     /// The tables. Null if the connector has none.
     pub tables: Option<Vec<DescribedTable>>,
@@ -179,7 +170,6 @@ pub struct SourceTables {
 
 /// A table's newest description.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct DescribedTable {
     /// Its name.
     pub table: String,
@@ -199,7 +189,6 @@ pub struct DescribedTable {
 
 /// The sizes of a source's tables, and their recent changes.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct SourceActivity {
     /// The time of the first counted record. Null if nothing was counted, as without a trail.
     pub counted_since: Option<String>,
@@ -211,7 +200,6 @@ pub struct SourceActivity {
 
 /// The size of a table, and the numbers of its counted records in the trail.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct TableActivity {
     /// Its name.
     pub table: String,

@@ -11,7 +11,6 @@ use crate::scalar::present;
 /// The options of a comparison.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct VerifyRequest {
     /// The time for which a difference must last, at most 3,600. The default suits the target.
     pub recheck_seconds: Option<u64>,
@@ -44,7 +43,6 @@ open_enum! {
 
 /// A sink's newest comparison.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct VerifyStatus {
     /// The state, and any result.
     #[serde(flatten)]
@@ -73,7 +71,6 @@ pub struct VerifyStatus {
 // With `arbitrary_precision`, an untagged enum cannot read numbers, so its variants must have none.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(untagged)]
-#[non_exhaustive]
 pub enum VerifyStage {
     /// The comparison ran to its end.
     Finished(FinishedComparison),
@@ -89,7 +86,6 @@ impl Default for VerifyStage {
 
 /// A comparison without a result.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct UnfinishedComparison {
     /// Its state.
     pub state: VerifyState,
@@ -105,7 +101,6 @@ pub struct UnfinishedComparison {
 
 /// A comparison that ran to its end.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct FinishedComparison {
     /// The output of `highwater verify`.
     #[serde(flatten)]
@@ -118,7 +113,6 @@ pub struct FinishedComparison {
 
 /// The results for all tables.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct ComparisonReport {
     /// Whether all tables are equal.
     pub equal: bool,
@@ -130,7 +124,6 @@ pub struct ComparisonReport {
 
 /// A difference outside the rows, such as a missing index.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct ComparisonNote {
     /// The kind of object.
     pub kind: String,
@@ -140,7 +133,6 @@ pub struct ComparisonNote {
 
 /// The result for one table.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct ComparedTable {
     /// Its name in the source.
     pub source: String,
@@ -182,7 +174,6 @@ pub struct ComparedTable {
 
 /// A row that was not found equal.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct DifferentRow {
     /// `missing`, `extra`, `different` or `unsettled`.
     pub kind: String,
@@ -194,7 +185,6 @@ pub struct DifferentRow {
 
 /// Advice on repairing a table.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct TableRemedy {
     /// Whether a snapshot repairs it.
     pub snapshot: bool,

@@ -56,7 +56,6 @@ pub fn has_occurrences(code: &str) -> bool {
 /// One warning of a connector.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct WarningDetails {
     /// The problem, usually with its remedy.
     pub text: String,
@@ -77,7 +76,6 @@ pub struct WarningDetails {
 /// The statement that a warning about one subject is intended. It is also a stored format.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Acknowledgement {
     /// The connector that has the warning.
     pub part: String,
@@ -107,7 +105,6 @@ impl Acknowledgement {
 /// A request to acknowledge a current warning, or to withdraw an acknowledgement.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct AcknowledgeRequest {
     /// The warning's code.
     pub code: String,
@@ -124,7 +121,6 @@ pub struct AcknowledgeRequest {
 
 /// All acknowledgements of a pipeline.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct AcknowledgementList {
     /// The acknowledgements, including those whose warnings have ended.
     pub acknowledged: Vec<Acknowledgement>,

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Redirect, Response};
 use highwater_access::{Operation, Resource};
+use highwater_api::Received;
 use highwater_api::moves::{MoveApproval, MoveRequest};
 use highwater_api::overview::ConnectorOverview;
 use highwater_api::snapshots::{SnapshotProgress, SnapshotRequest, SnapshotState, TableSnapshot};
 use highwater_api::topics::SourceTables;
-use highwater_api::{Received, build};
 use highwater_pipeline_traits::text::{items, plain, segment};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -170,8 +170,10 @@ pub(super) async fn act(visit: Visit) -> Page {
             ("status", visit.call(Method::POST, &path, None).await)
         }
         "snapshot" => {
-            let body =
-                build!(SnapshotRequest { tables: vec![visit.field("table").trim().to_owned()] });
+            let body = SnapshotRequest {
+                tables: vec![visit.field("table").trim().to_owned()],
+                ..Default::default()
+            };
             ("tables", visit.post(&highwater_path(&visit, "snapshots"), body).await)
         }
         "plan" => return plan(&visit, None).await,
@@ -200,7 +202,7 @@ fn move_request(visit: &Visit) -> MoveRequest {
     let fields = serde_json::from_str::<Map<_, _>>(visit.field("partition")).ok();
     let partition =
         fields.map(|all| all.into_iter().map(|(key, it)| (key, plain(&it).into())).collect());
-    build!(MoveRequest { to: visit.field("to").trim().to_owned(), partition })
+    MoveRequest { to: visit.field("to").trim().to_owned(), partition }
 }
 
 /// Plans an offset move and shows the plan. `earlier` is the failure of an attempt to apply it.
@@ -224,13 +226,14 @@ async fn apply(visit: &Visit) -> Result<Value, Failure> {
 
     let MoveRequest { to, partition, .. } = move_request(visit);
     let allow_skip = Some(visit.field("allow_skip")).filter(|text| !text.is_empty());
-    let body = build!(MoveApproval {
+    let body = MoveApproval {
         to,
         partition,
         hash: visit.field("hash").to_owned(),
         reason: visit.field("reason").to_owned(),
         allow_skip: allow_skip.map(|text| text.trim().to_owned()),
-        resume: Some(!visit.field("resume").is_empty())
-    });
+        resume: Some(!visit.field("resume").is_empty()),
+        ..Default::default()
+    };
     visit.post(&highwater_path(visit, "offsets/apply"), body).await
 }

@@ -4,8 +4,8 @@ use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Redirect};
 use highwater_access::{Operation, Resource};
 use highwater_connector::{is_connection_string, url_passwords};
-use highwater_pipeline_traits::internal::{ConfigValidation, PluginKey, ValidationAdditions};
 use highwater_pipeline_traits::text::{plain, segment};
+use highwater_pipeline_traits::{ConfigValidation, PluginKey, ValidationAdditions};
 use highwater_worker::is_suspect;
 use serde_json::{Map, Value, json};
 

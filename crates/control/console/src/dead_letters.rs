@@ -3,7 +3,6 @@
 use axum::http::StatusCode;
 use axum::routing::get;
 use highwater_access::{Operation, Resource};
-use highwater_api::build;
 use highwater_api::delivery::{
     DeadLetterIds, DeadLetterQuery, DeadLetterResults, DeadLetters, LetterResult,
 };
@@ -79,8 +78,7 @@ struct Listing<'a> {
 impl Listing<'_> {
     async fn get(&self, visit: &Visit) -> Result<DeadLetters, Failure> {
         let after = Some(self.after.to_owned()).filter(|id| !id.is_empty());
-        let query =
-            build!(DeadLetterQuery { after, limit: Some(self.limit), all: self.with_resolved });
+        let query = DeadLetterQuery { after, limit: Some(self.limit), all: self.with_resolved };
         visit.fetch(&with_query(&highwater_path(visit, "dead-letters"), &query)).await
     }
 }
@@ -141,7 +139,7 @@ async fn replay_or_dismiss(visit: &Visit, verb: &str) -> Result<Value, Failure> 
     let path = highwater_path(visit, &format!("dead-letters/{verb}"));
     let answer = match ids.is_empty() {
         true => DeadLetterResults::default(),
-        false => visit.post(&path, build!(DeadLetterIds { ids: ids.clone() })).await?,
+        false => visit.post(&path, DeadLetterIds { ids: ids.clone() }).await?,
     };
     Ok(json!({
         "groups": group_by_result(&answer.results),

@@ -7,7 +7,7 @@ use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
-use highwater_access::{Authorization, Password};
+use highwater_access::{AuthorizationHeader, Password};
 use highwater_pipeline_traits::text::segment;
 use serde_json::{Map, Value, json};
 
@@ -97,8 +97,8 @@ pub(super) async fn submit(State(console): State<Arc<Console>>, request: Request
     let name = text(&fields, "name").trim();
     let secret = text(&fields, "password");
     let credentials = match name {
-        "" => Authorization::Bearer(secret.trim().to_owned().into()),
-        _ => Authorization::Basic(name.to_owned(), Password::new(secret.as_bytes())),
+        "" => AuthorizationHeader::Bearer(secret.trim().to_owned().into()),
+        _ => AuthorizationHeader::Basic(name.to_owned(), Password::new(secret.as_bytes())),
     };
     let header = HeaderValue::from_str(&credentials.to_header());
     head.headers.insert(header::AUTHORIZATION, header.unwrap_or(HeaderValue::from_static("")));

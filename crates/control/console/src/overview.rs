@@ -159,20 +159,22 @@ fn filtered(mut pipeline: PipelineOverview, wanted: &str) -> Value {
 mod tests {
     use highwater_pipeline_traits::text::items;
 
-    use highwater_api::build;
-
     use super::*;
 
     #[test]
     fn a_filter_keeps_the_context_of_a_matching_step() {
-        let step =
-            |name: &str, state: &str| build!(Step { name: name.into(), state: state.into() });
-        let whole = build!(PipelineOverview {
+        let step = |name: &str, state: &str| Step {
+            name: name.into(),
+            state: state.into(),
+            ..Default::default()
+        };
+        let whole = PipelineOverview {
             condition: "broken".into(),
             sources: vec![step("East", "failed"), step("West", "idle")],
             topics: vec!["lines".to_owned()],
-            readers: vec![step("copy", "idle"), step("hook", "paused")]
-        });
+            readers: vec![step("copy", "idle"), step("hook", "paused")],
+            ..Default::default()
+        };
         let filtered = |wanted| {
             let pipeline = filtered(whole.clone(), wanted);
             let steps = items(&pipeline["sources"]).iter().chain(items(&pipeline["readers"]));

@@ -6,14 +6,12 @@
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Redirect};
 use axum::routing::get;
-use highwater_access::internal::operates_pipeline_of;
-use highwater_access::{Operation, Resource};
-use highwater_api::build;
-use highwater_api::internal::{ConnectorDirection, ConnectorStatus};
+use highwater_access::{Operation, Resource, operates_pipeline_of};
 use highwater_api::overview::ConnectorKind;
 use highwater_api::snapshots::SnapshotRequest;
 use highwater_api::target::{SinkTarget, TableState};
 use highwater_api::verify::{VerifyRequest, VerifyStage, VerifyState, VerifyStatus};
+use highwater_api::{ConnectorDirection, ConnectorStatus};
 use highwater_pipeline_traits::text::segment;
 use serde_json::{Value, json};
 
@@ -118,7 +116,7 @@ async fn act(visit: Visit) -> Page {
             let source = segment(visit.field("source"));
             let path = format!("/highwater/v1/connectors/{source}/snapshots");
             let tables = vec![visit.field("table").to_owned()];
-            visit.post(&path, build!(SnapshotRequest { tables })).await
+            visit.post(&path, SnapshotRequest { tables, ..Default::default() }).await
         }
         _ => return Err(visit.not_found()),
     };
@@ -138,6 +136,9 @@ async fn verify(visit: &Visit) -> Result<Value, Failure> {
         })?),
     };
     visit
-        .post(&highwater_path(visit, "verify"), build!(VerifyRequest { recheck_seconds: seconds }))
+        .post(
+            &highwater_path(visit, "verify"),
+            VerifyRequest { recheck_seconds: seconds, ..Default::default() },
+        )
         .await
 }

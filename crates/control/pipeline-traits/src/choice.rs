@@ -7,7 +7,6 @@ use crate::text::shell_word;
 
 /// The part of the source's schema that new tables get.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum SchemaLevel {
     /// Columns and primary keys.
     None,
@@ -36,7 +35,6 @@ impl SchemaLevel {
 
 /// An option that advice names. As a part of a [`Remedy`], it is a flag or a file's member.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Choice {
     /// The list of tables.
     Tables,

@@ -1,7 +1,7 @@
 //! Typed calls of the routes for connectors and streams. They pass through [`Server`], so the server
 //! checks the caller's rights.
 
-use highwater_api::internal::{ConnectorOffset, ConnectorOffsets, ConnectorState, ConnectorStatus};
+use highwater_api::{ConnectorOffset, ConnectorOffsets, ConnectorState, ConnectorStatus};
 use http::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};

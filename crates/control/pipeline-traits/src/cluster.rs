@@ -18,7 +18,6 @@ use crate::text::{or_dash, plain};
 const CLUSTER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The clients of one Kafka cluster. They connect on first use.
-#[non_exhaustive]
 pub struct Cluster {
     /// The client for topics and their settings.
     pub admin: Admin,

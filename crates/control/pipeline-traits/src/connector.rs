@@ -10,7 +10,6 @@ pub const PASSWORD: &str = "database.password";
 
 /// A connector's name and configuration.
 #[derive(Clone)]
-#[non_exhaustive]
 pub struct Connector {
     /// The name.
     pub name: String,
@@ -53,7 +52,6 @@ impl Connector {
 
 /// A source connector, and a sink that reads its trail.
 #[derive(Clone)]
-#[non_exhaustive]
 pub struct Pipeline {
     /// The source connector.
     pub source: Connector,
@@ -85,7 +83,6 @@ impl Pipeline {
 
 /// The names of a pipeline's connectors.
 #[derive(Clone, Copy)]
-#[non_exhaustive]
 pub struct Connectors<'a> {
     /// The source connector.
     pub source: &'a str,

@@ -7,9 +7,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use highwater_database::internal::{IAM_KEYS, IAM_REMEDY, tls_fallback_warning};
 use highwater_database::postgres::{SchemaChoice, SchemaParameter};
-use highwater_database::{Address, ConnectionSettings, DatabaseUrl, WritableSession};
+use highwater_database::{
+    Address, ConnectionSettings, DatabaseUrl, IAM_KEYS, IAM_REMEDY, WritableSession,
+    tls_fallback_warning,
+};
 use highwater_verify::{Cause, Database, Engine, Error};
 
 use crate::error::{CommandError, Exit};

@@ -14,7 +14,6 @@ use crate::text::printable;
 
 /// The process exit codes of a failed command (rule U2). clap also exits with 2 on a usage error.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Exit {
     /// The operation was attempted and failed.
     Failed = 1,
@@ -32,7 +31,6 @@ pub enum Exit {
 
 /// A failed command.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct CommandError {
     /// The class of the failure.
     #[serde(skip)]
@@ -69,7 +67,6 @@ pub struct Details {
     /// Whether the operation is known to have changed nothing.
     pub is_unchanged: bool,
     /// The refused change, if an operator may accept it. Its type can change in any release.
-    #[doc(hidden)]
     pub in_place: Option<InPlaceChange>,
 }
 

@@ -15,7 +15,6 @@ pub const ALLOWED_ENV: &str = "worker.allowed_env";
 
 /// Something that a destination needs the server to allow. A foreground server allows it by itself.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Permission {
     /// A folder.
     Folder(PathBuf),
@@ -30,7 +29,6 @@ pub type UrlCheck = Arc<dyn Fn(&str) -> Result<(), String> + Send + Sync>;
 
 /// A server as its destinations see it.
 #[derive(Clone)]
-#[non_exhaustive]
 pub struct Host {
     /// The folders that a sink may use.
     pub allowed_paths: AllowedPaths,

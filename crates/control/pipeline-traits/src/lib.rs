@@ -39,26 +39,21 @@ pub mod server;
 pub mod text;
 mod topology;
 pub mod units;
+pub use highwater_api::snapshots::SnapshotCause;
+pub use highwater_api::{ConnectorState, ConnectorStatus};
 
-/// Items for Highwater's other crates. They can change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use highwater_api::internal::{ConnectorState, ConnectorStatus};
-    pub use highwater_api::snapshots::SnapshotCause;
-
-    pub use crate::choice::yaml_scalar;
-    pub use crate::client::{Client, ListedStream, if_found};
-    pub use crate::in_place::InPlaceChange;
-    pub use crate::ownership::claims::{TopicClaims, TopicRole, table_topics};
-    pub use crate::ownership::inspection::{
-        ClusterInspector, GroupReads, LogInspector, delete_topics, judge_topics, refusal_of,
-    };
-    pub use crate::ownership::verdict::{KeepReason, RecordAuthor, TopicEvidence, TopicVerdicts};
-    pub use crate::refill::{kept_rows_error, request_automatic_snapshots};
-    pub use crate::server::cutovers::{cut_over_sinks, record_cutover};
-    pub use crate::server::plugins::{ConfigValidation, PluginKey, ValidationAdditions};
-    pub use crate::topology::{
-        SourceTopics, TopicUse, TopicUser, TopicUserKind, TopicWriters, Topology, reads_only,
-        topics_read,
-    };
-}
+pub use choice::yaml_scalar;
+pub use client::{Client, ListedStream, if_found};
+pub use in_place::InPlaceChange;
+pub use ownership::claims::{TopicClaims, TopicRole, table_topics};
+pub use ownership::inspection::{
+    ClusterInspector, GroupReads, LogInspector, delete_topics, judge_topics, refusal_of,
+};
+pub use ownership::verdict::{KeepReason, RecordAuthor, TopicEvidence, TopicVerdicts};
+pub use refill::{kept_rows_error, request_automatic_snapshots};
+pub use server::cutovers::{cut_over_sinks, record_cutover};
+pub use server::plugins::{ConfigValidation, PluginKey, ValidationAdditions};
+pub use topology::{
+    SourceTopics, TopicUse, TopicUser, TopicUserKind, TopicWriters, Topology, reads_only,
+    topics_read,
+};

@@ -29,7 +29,6 @@ const FILE_KEY_SUFFIXES: [&str; 9] = [
 
 /// A URL of a request, and its secrets. It has no `Debug`, because of the secrets.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct Login {
     /// The URL that the operation gets.
     pub url: String,

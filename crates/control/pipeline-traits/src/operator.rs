@@ -10,7 +10,6 @@ use crate::text::safe;
 
 /// Something that an operation reports while it runs.
 #[derive(Clone, Copy)]
-#[non_exhaustive]
 pub enum Event<'a> {
     /// Information.
     Note(&'a str),
@@ -44,7 +43,6 @@ pub enum Event<'a> {
 
 /// An event as a message. It displays as the command line prints it.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Message {
     /// Whether it reports a problem.
     pub is_warning: bool,

@@ -37,7 +37,6 @@ impl fmt::Display for Step {
 
 /// The instructions after an error. They display as the command line prints them.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Remedy {
     /// The sentence for the command line.
     pub command: String,

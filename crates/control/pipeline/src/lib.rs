@@ -42,29 +42,24 @@ pub mod source;
 pub mod verify;
 pub mod waiting;
 mod webhook;
-
-/// Items for Highwater's other crates. They can change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::audit::extra_rows::{audited_extra_rows, verified_extra_rows};
-    pub use crate::cutover::by_hand::refuse_by_hand;
-    pub use crate::cutover::locate::CutoverEnds;
-    pub use crate::cutover::promotion::PromotedCopy;
-    pub use crate::execute::cutover_state::store_cutover_state;
-    pub use crate::execute::promotion::store_promotion;
-    pub use crate::execute::reservation::{interrupt_change, is_taken_over};
-    pub use crate::file::shape::{may_be_same_table, parse_rules, print_rules};
-    pub use crate::import::{
-        ImportChoices, ImportedPipeline, offset_holder, translate_connector, without_taken_slot,
-    };
-    pub use crate::lifecycle::apply::is_last_applied;
-    pub use crate::lifecycle::file::{held, report_file};
-    pub use crate::lifecycle::hiding::{exposed_parts, hide_first};
-    pub use crate::lifecycle::teams::{
-        OwnedParts, PRIVATE_SETTINGS, export_for_team, hide_setting, parts_of_pipelines,
-    };
-    pub use crate::model::platform::with_log_inspector;
-    pub use crate::model::record::{file_progress, pipelines_of_file};
-    pub use crate::plan::exclusions::PartName;
-    pub use crate::plan::url_references::referenced_login;
-}
+pub use audit::extra_rows::{audited_extra_rows, verified_extra_rows};
+pub use cutover::by_hand::refuse_by_hand;
+pub use cutover::locate::CutoverEnds;
+pub use cutover::promotion::PromotedCopy;
+pub use execute::cutover_state::store_cutover_state;
+pub use execute::promotion::store_promotion;
+pub use execute::reservation::{interrupt_change, is_taken_over};
+pub use file::shape::{may_be_same_table, parse_rules, print_rules};
+pub use import::{
+    ImportChoices, ImportedPipeline, offset_holder, translate_connector, without_taken_slot,
+};
+pub use lifecycle::apply::is_last_applied;
+pub use lifecycle::file::{held, report_file};
+pub use lifecycle::hiding::{exposed_parts, hide_first};
+pub use lifecycle::teams::{
+    OwnedParts, PRIVATE_SETTINGS, export_for_team, hide_setting, parts_of_pipelines,
+};
+pub use model::platform::with_log_inspector;
+pub use model::record::{file_progress, pipelines_of_file};
+pub use plan::exclusions::PartName;
+pub use plan::url_references::referenced_login;

@@ -3,8 +3,8 @@
 use highwater_connector::UrlForm;
 use highwater_pipeline_traits::connector::{Connector, Pipeline};
 use highwater_pipeline_traits::endpoint::Endpoint;
-use highwater_pipeline_traits::internal::reads_only;
 use highwater_pipeline_traits::kind::{Settings, SinkMatch, Target, setting};
+use highwater_pipeline_traits::reads_only;
 
 /// Returns the name of the sink that `highwater replicate` creates for a source.
 pub(crate) fn sink_name(source: &str) -> String {

@@ -2,7 +2,7 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use highwater_http_sink::internal::deletes_collection;
+use highwater_http_sink::deletes_collection;
 use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::kind::{Settings, setting};
 use http::Uri;

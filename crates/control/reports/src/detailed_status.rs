@@ -2,10 +2,9 @@
 //!
 //! Every member is optional: Kafka Connect's workers send no additions, and older servers send fewer.
 
-use highwater_api::Received;
-use highwater_api::internal::ConnectorState;
 use highwater_api::overview::ConnectorKind;
 use highwater_api::snapshots::StaleTable;
+use highwater_api::{ConnectorState, Received};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
 

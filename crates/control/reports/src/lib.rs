@@ -23,18 +23,10 @@ mod sink_target;
 mod topics;
 pub mod trail_retention;
 
+pub use detailed_status::{ConnectorPart, DetailedStatus, PartDetails, ReportedError, SourceHold};
+pub use file_terms::FileTerms;
 pub use overview::audit::{AUDIT_OVERVIEW, audit_overview};
-pub use overview::delay_of;
-
-/// Items for Highwater's other crates. They can change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::detailed_status::{
-        ConnectorPart, DetailedStatus, PartDetails, ReportedError, SourceHold,
-    };
-    pub use crate::file_terms::FileTerms;
-    pub use crate::overview::{PipelineConditions, file_terms, pipeline_names};
-}
+pub use overview::{PipelineConditions, delay_of, file_terms, pipeline_names};
 
 use axum::Router;
 use highwater_broker::Coordinator;
@@ -72,14 +64,13 @@ pub fn router(
 }
 
 /// Works like [`router`], and also returns the pipelines' conditions. It can change in any release.
-#[doc(hidden)]
 pub fn router_with_conditions(
     worker: &Worker,
     streams: &Streams,
     embedded: Option<&EmbeddedLog>,
     bootstrap: &Bootstrap,
     kinds: &Kinds,
-) -> (Router, internal::PipelineConditions) {
+) -> (Router, PipelineConditions) {
     if let Some(embedded) = embedded {
         tokio::spawn(TrailRetention::new(embedded, worker, streams, bootstrap).follow());
     }

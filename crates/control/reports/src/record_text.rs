@@ -2,7 +2,6 @@
 
 use std::fmt::Write as _;
 
-use highwater_api::build;
 use highwater_api::topics::{Record, RecordHeader};
 use highwater_cdc::decode::hw_header;
 use highwater_connector::{HW_HEADER, Hw};
@@ -39,9 +38,9 @@ pub(crate) fn body(topic: &str, partition: i32, record: &ReadRecord) -> Record {
     let (value, value_hex) = text_or_hex(record.value.as_deref());
     let headers = record.headers.iter().map(|(name, value)| {
         let (value, value_hex) = text_or_hex(Some(value));
-        build!(RecordHeader { name: name.clone(), value: value.flatten(), value_hex })
+        RecordHeader { name: name.clone(), value: value.flatten(), value_hex }
     });
-    build!(Record {
+    Record {
         topic: topic.to_owned(),
         partition,
         offset: record.offset.to_string(),
@@ -52,8 +51,9 @@ pub(crate) fn body(topic: &str, partition: i32, record: &ReadRecord) -> Record {
         value,
         value_hex,
         headers: headers.collect(),
-        source: hw_header(&record.headers).map(|hw| source_position(&hw))
-    })
+        source: hw_header(&record.headers).map(|hw| source_position(&hw)),
+        ..Default::default()
+    }
 }
 
 /// Returns bytes as text or null, or else in hexadecimal if they are not UTF-8.

@@ -5,7 +5,6 @@ use std::time::Duration;
 use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
-use highwater_api::build;
 use highwater_api::problem::ErrorResponse;
 
 /// Maximum time for a report that reads the log. A repair depends on one, so a busy server must not exceed it.
@@ -14,14 +13,14 @@ pub(crate) const REPORT_TIMEOUT: Duration = Duration::from_mins(1);
 /// Builds the JSON error response for a rejected HTTP request. The body has Kafka Connect's error
 /// fields, plus Highwater's error code, cause and remedy (rule U3).
 pub fn http_error(status: StatusCode, code: &str, what: &str, remedy: &str) -> Response {
-    let body = build!(ErrorResponse {
+    let body = ErrorResponse {
         error_code: status.as_u16(),
         message: what.to_owned(),
         code: code.to_owned(),
         what: what.to_owned(),
         kept: "everything: nothing was changed".to_owned(),
-        remedy: remedy.to_owned()
-    });
+        remedy: remedy.to_owned(),
+    };
     (status, Json(body)).into_response()
 }
 
@@ -34,5 +33,4 @@ pub(crate) fn connector_not_found(name: &str) -> Response {
 /// Marks a response that contains topic records, so that its row data is not masked. The route has
 /// already checked that the user may read the records.
 #[derive(Clone, Copy)]
-#[non_exhaustive]
 pub struct Verbatim;

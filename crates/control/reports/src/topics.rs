@@ -12,7 +12,6 @@ use axum::response::Response;
 use axum::routing::get;
 use axum::{Extension, Json, Router};
 use highwater_access::{Operation, Resource, Session};
-use highwater_api::build;
 use highwater_api::topics::{
     ChangedRow, DescribedTable, ListedTopic, PageEnd, Record, RecordPage, RecordQuery,
     SourceTables, TableQuery, TopicList,
@@ -89,15 +88,13 @@ async fn list(
     all.sort_by(|a, b| a.name.cmp(&b.name));
     // Not every cluster reports sizes to every client.
     let sizes = topics.cluster.admin.topic_sizes().await.unwrap_or_default();
-    let all = all.iter().map(|topic| {
-        build!(ListedTopic {
-            name: topic.name.clone(),
-            partitions: topic.partitions,
-            internal: topic.internal || highwater_access::is_internal(&topic.name),
-            bytes: sizes.get(&topic.name).map(ToString::to_string),
-        })
+    let all = all.iter().map(|topic| ListedTopic {
+        name: topic.name.clone(),
+        partitions: topic.partitions,
+        internal: topic.internal || highwater_access::is_internal(&topic.name),
+        bytes: sizes.get(&topic.name).map(ToString::to_string),
     });
-    Ok(Json(build!(TopicList { topics: all.collect() })))
+    Ok(Json(TopicList { topics: all.collect() }))
 }
 
 async fn records(
@@ -201,7 +198,7 @@ async fn read(
     } else {
         PageEnd::Time
     };
-    Ok(build!(RecordPage {
+    Ok(RecordPage {
         topic: topic.to_owned(),
         partition: *partition,
         partitions: partitions.len(),
@@ -212,7 +209,7 @@ async fn read(
         next: next.to_string(),
         stopped,
         records: found,
-    }))
+    })
 }
 
 /// Returns the indexes of a topic's non-empty partitions. Returns an empty list if the cluster does
@@ -259,7 +256,7 @@ fn row_of(topic: &str, record: &ReadRecord) -> Option<ChangedRow> {
     let columns = Image::parse(key_columns(key)?)?.0.into_iter();
     let key: Map<_, _> =
         columns.map(|(name, json)| (name.into(), row_history::cell(json))).collect();
-    Some(build!(ChangedRow { table: event.qualified_table()?.to_owned(), key }))
+    Some(ChangedRow { table: event.qualified_table()?.to_owned(), key })
 }
 
 /// Lists the tables that the connector has described in its schema topic, and names the topic with
@@ -284,11 +281,7 @@ async fn tables(
         }
         None => None,
     };
-    Ok(Json(build!(SourceTables {
-        tables: Some(newest_descriptions(all)),
-        topic: Some(topic),
-        versions
-    })))
+    Ok(Json(SourceTables { tables: Some(newest_descriptions(all)), topic: Some(topic), versions }))
 }
 
 /// Returns a description without the parts that can quote data: labels, bounds, defaults and the
@@ -345,15 +338,13 @@ fn newest_descriptions(all: Vec<TableDescription>) -> Vec<DescribedTable> {
         }
     }
 
-    let entry = |table: &TableDescription| {
-        build!(DescribedTable {
-            table: table.table.clone(),
-            version: table.version,
-            columns: table.columns.len(),
-            column_names: table.columns.iter().map(|column| column.name.clone()).collect(),
-            key: table.key_columns().map(String::from).collect(),
-            hidden_columns: table.identity.hidden.iter().map(|it| it.name.clone()).collect()
-        })
+    let entry = |table: &TableDescription| DescribedTable {
+        table: table.table.clone(),
+        version: table.version,
+        columns: table.columns.len(),
+        column_names: table.columns.iter().map(|column| column.name.clone()).collect(),
+        key: table.key_columns().map(String::from).collect(),
+        hidden_columns: table.identity.hidden.iter().map(|it| it.name.clone()).collect(),
     };
     tables.values().map(entry).collect()
 }

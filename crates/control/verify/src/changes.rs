@@ -14,7 +14,6 @@ pub type NamedKey = BTreeMap<String, String>;
 
 /// The effect of a change on the row with a key. A later variant can break more references.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-#[non_exhaustive]
 pub enum RowEffect {
     /// The row was inserted.
     Inserted,

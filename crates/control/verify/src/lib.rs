@@ -61,10 +61,11 @@ mod stepwise;
 mod streamed_target;
 mod suspect;
 
-pub use catalog::Listed;
+pub use catalog::{Listed, list_tables};
 pub use changes::{Changes, NamedKey, RowEffect};
 pub use column::EMBEDDED_JSON;
-pub use database::Database;
+pub use column_query::{ColumnQuery, ColumnRow};
+pub use database::{Database, session_of};
 pub use highwater_database::{Cause, Engine, Error};
 pub use names::{TableName, TargetNames};
 pub use nested::{Link, LinkMatching, NestedTable, StoredRow};
@@ -77,26 +78,13 @@ pub use report::{Difference, DifferenceKind, TableReport};
 pub use rows::{RowSource, RowTarget};
 pub use scan::{Cursor, compare, compare_copy, compare_rows, compare_streamed};
 pub use sessions::Sessions;
-pub use source_key::SourceKey;
+pub use shape::{CopyShapes, ShapeLookup};
+pub use source_key::{SourceKey, shaped_key};
 pub use source_queries::{ListedColumn, file_number, lsn_halves};
-pub use stepwise::{ComparedRange, CopiedTable, JudgedRow, Matching, Suspects, TablePair};
+pub use stepwise::{
+    ComparedRange, CopiedTable, JudgedRow, Matching, Suspects, TablePair, equal_small_tables,
+};
 pub use streamed_target::{StreamedColumn, StreamedTarget};
 
-/// Items for Highwater's other crates. They can change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::catalog::list_tables;
-    pub use crate::column_query::{ColumnQuery, ColumnRow};
-    pub use crate::database::session_of;
-    pub use crate::shape::{CopyShapes, ShapeLookup};
-    pub use crate::source_key::shaped_key;
-    pub use crate::stepwise::equal_small_tables;
-
-    /// The label of the progress reports in which a comparison waits for replication.
-    pub const WAITING_STEP: &str = "waiting to check again";
-}
-
-// Former names.
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "renamed to `DifferenceKind`")]
-pub type Verdict = DifferenceKind;
+/// The label of the progress reports in which a comparison waits for replication.
+pub const WAITING_STEP: &str = "waiting to check again";

@@ -82,7 +82,6 @@ impl TargetNames {
     }
 
     /// Applies a destination's rule `rename`.
-    #[doc(hidden)]
     #[must_use]
     pub fn shaped(self, shapes: &CopyShapes) -> Self {
         Self { shapes: shapes.clone(), ..self }

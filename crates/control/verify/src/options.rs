@@ -30,7 +30,6 @@ pub struct Options {
 
 /// The settings of a comparison with a copy that a SQL sink has filtered or converted.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct CopyOptions {
     /// The settings that apply to any comparison.
     pub base: Options,
@@ -51,7 +50,6 @@ pub struct CopyOptions {
     /// The only rows that [`crate::compare_copy`] compares in tables with a key. `None` means all.
     pub changes: Option<Arc<Changes>>,
     /// The sink's conditions, masks and new names.
-    #[doc(hidden)]
     pub shapes: CopyShapes,
 }
 

@@ -9,7 +9,6 @@ use crate::{
 };
 
 /// The sessions on a source and on the database that has its copy.
-#[non_exhaustive]
 pub enum Sessions {
     /// Both sides compute checksums.
     Databases(Box<[Database; 2]>),

@@ -17,7 +17,6 @@ const POSTGRES_LOG_END: &str = "\
 
 /// A column of the source.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct ListedColumn {
     /// The column's table.
     pub table: TableName,

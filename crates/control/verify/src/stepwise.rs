@@ -29,7 +29,6 @@ pub struct CopiedTable {
 }
 
 /// The result of matching the definitions of a table and its copy.
-#[non_exhaustive]
 pub enum Matching {
     /// The rows can be compared range by range.
     Comparable(TablePair),
@@ -159,7 +158,6 @@ pub(crate) struct Matched {
 }
 
 /// The keys of one range whose rows were not equal when they were read.
-#[non_exhaustive]
 pub struct ComparedRange {
     /// The keys, as the texts of their columns.
     pub keys: Vec<Vec<String>>,
@@ -284,7 +282,6 @@ impl Suspects {
 }
 
 /// A row that was never seen equal.
-#[non_exhaustive]
 pub struct JudgedRow {
     /// The texts of its key columns.
     pub key: Vec<String>,

@@ -1,9 +1,7 @@
 //! The sink's setting `documents`, which must be complete and within the limits. No I/O.
 
 use highwater_connector::{Config, ConfigKey, Importance, KeyType, Problem};
-use highwater_pipeline_traits::kind::internal::{
-    DOCUMENTS, DocumentOutline, OutlineMember, member_key,
-};
+use highwater_pipeline_traits::kind::{DOCUMENTS, DocumentOutline, OutlineMember, member_key};
 
 /// The name of the setting.
 pub const SETTING: &str = DOCUMENTS;

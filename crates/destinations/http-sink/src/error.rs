@@ -2,7 +2,7 @@
 //! include a response body.
 
 use highwater_cdc::decode::key_columns;
-use highwater_cdc::source::internal::CodedWarning;
+use highwater_cdc::source::CodedWarning;
 use highwater_connector::remedy::{Action, RESTART_CONNECTOR};
 use highwater_connector::text::row_data;
 use highwater_connector::{ConnectorError, ErrorKind, LogRecord, Problem};

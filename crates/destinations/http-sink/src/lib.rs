@@ -46,24 +46,16 @@ mod task;
 
 use async_trait::async_trait;
 use highwater_cdc::rules::{events, shape};
-use highwater_connector::internal::{AttemptContent, SampleRow};
 use highwater_connector::{
-    Attempt, Config, ConfigDef, ConnectorError, Problem, Replay, RuleSettings, SinkConnector,
-    SinkTask, WorkerOptions,
+    Attempt, AttemptContent, Config, ConfigDef, ConnectorError, Problem, Replay, RuleSettings,
+    SampleRow, SinkConnector, SinkTask, WorkerOptions,
 };
 
 pub use allowed_urls::{ALLOWED_URLS, AllowedUrls};
+pub use deletes::{COLLECTION_REMEDY, deletes_collection};
+pub use documents::{DOCUMENT_KEYS, DocumentSender, DocumentSettings, DocumentWrite, UrlCheck};
 use manual::ManualSender;
 use settings::{MASKS, Mode, RULES, Settings, json_list};
-
-/// Items that are public only for other Highwater crates.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::deletes::{COLLECTION_REMEDY, deletes_collection};
-    pub use crate::documents::{
-        DOCUMENT_KEYS, DocumentSender, DocumentSettings, DocumentWrite, UrlCheck,
-    };
-}
 
 /// The webhook plugin.
 pub struct HttpSink {

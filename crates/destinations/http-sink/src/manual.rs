@@ -8,10 +8,9 @@ use async_trait::async_trait;
 use highwater_cdc::rules::events::{SimpleEvent, SimpleTable, When, simple_test_event};
 use highwater_cdc::rules::shape::DestinationShape;
 use highwater_cdc::rules::{Masks, Rules};
-use highwater_connector::internal::{AttemptContent, RequestRepeater, SampleRow};
 use highwater_connector::{
-    Attempt, ConnectorError, LogRecord, Resender, SideTopics, SinkRecord, TopicPartition,
-    name_parts,
+    Attempt, AttemptContent, ConnectorError, LogRecord, RequestRepeater, Resender, SampleRow,
+    SideTopics, SinkRecord, TopicPartition, name_parts,
 };
 use jiff::Timestamp;
 use serde_json::json;

@@ -6,10 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use highwater_connector::internal::{RebuildLedger, RebuildStore};
 use highwater_connector::{
-    Begin, ConnectorError, Fact, LogRecord, SinkContext, SinkFailure, SinkOffsets, SinkProgress,
-    SinkRecord, SinkTask, TopicPartition, schema_topic,
+    Begin, ConnectorError, Fact, LogRecord, RebuildLedger, RebuildStore, SinkContext, SinkFailure,
+    SinkOffsets, SinkProgress, SinkRecord, SinkTask, TopicPartition, schema_topic,
 };
 use tokio::time::{Instant, sleep};
 

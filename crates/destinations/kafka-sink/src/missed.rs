@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_cdc::source::internal::CodedWarning;
+use highwater_cdc::source::CodedWarning;
 use highwater_connector::Fact;
 use serde::{Deserialize, Serialize};
 

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
+use highwater_cdc::ReadReason;
 use highwater_cdc::apply::Applied;
 use highwater_cdc::debezium::side::Transaction;
-use highwater_cdc::internal::ReadReason;
 use highwater_kafka_client::{OutgoingRecord, ReadRecord};
-use highwater_keyed_sink::internal::{CopyEvent, CopyState, Defect};
+use highwater_keyed_sink::{CopyEvent, CopyState, Defect};
 use highwater_sink_task::StoredCheckpoint;
 use serde::{Deserialize, Serialize};
 

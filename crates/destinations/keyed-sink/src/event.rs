@@ -6,9 +6,8 @@
 
 use highwater_cdc::apply::{Descriptions, is_source_envelope};
 use highwater_cdc::decode::{ChangeEvent, Operation, stated_format};
-use highwater_cdc::defaults;
-use highwater_cdc::internal::DirectSinks;
 use highwater_cdc::schema::CHANGES_REPLACED;
+use highwater_cdc::{DirectSinks, defaults};
 use highwater_connector::{LogRecord, SinkContext, TableDescription, TableKey, schema_topic};
 use highwater_sink_task::Entry;
 

@@ -29,14 +29,9 @@ mod reread;
 pub mod search;
 mod state;
 mod status;
-
-/// Items for Highwater's other crates. They can change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::event::{Gap, TableEvent, decode_entry, describe};
-    pub use crate::reread::{RequestPace, Rereads};
-    pub use crate::state::{CopyEvent, CopyState, Defect, short_histories};
-    pub use crate::status::{CopyStatus, LOG_WHOLE_ROWS, REQUEST_SNAPSHOT};
-}
+pub use event::{Gap, TableEvent, decode_entry, describe};
+pub use reread::{RequestPace, Rereads};
+pub use state::{CopyEvent, CopyState, Defect, short_histories};
+pub use status::{CopyStatus, LOG_WHOLE_ROWS, REQUEST_SNAPSHOT};
 
 type Result<T, E = highwater_connector::ConnectorError> = std::result::Result<T, E>;

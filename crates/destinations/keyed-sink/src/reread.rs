@@ -12,8 +12,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use highwater_connector::SinkContext;
-use highwater_connector::internal::SourceReads;
+use highwater_connector::{SinkContext, SourceReads};
 use tokio::time::Instant;
 
 use crate::Result;

@@ -7,11 +7,10 @@
 
 use std::collections::BTreeMap;
 
-use highwater_cdc::source::internal::{CodedWarning, warning_code};
+use highwater_cdc::source::{CodedWarning, warning_code};
 use highwater_connector::Fact;
-use highwater_connector::remedy::Action;
-use highwater_connector::remedy::internal::DISCARDS;
-use highwater_sink_task::internal::{KeptRows, SWEPT_ROWS_FACT, kept_rows_facts};
+use highwater_connector::remedy::{Action, DISCARDS};
+use highwater_sink_task::{KeptRows, SWEPT_ROWS_FACT, kept_rows_facts};
 
 use crate::state::{CopyState, Defect};
 

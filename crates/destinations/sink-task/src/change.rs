@@ -15,7 +15,6 @@ const PLACEHOLDER: &str = "__debezium_unavailable_value";
 
 /// One event of one table. Its rows have a cell for each column of the table.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Change {
     /// The kind of event.
     pub operation: Operation,
@@ -63,7 +62,6 @@ fn decode_cells(image: &RawValue, names: &[String]) -> Result<Vec<Cell<String>>,
 
 /// Decodes the records of one trail into [`Change`]s. It copies every value, so a sink that must be
 /// fast has its own reader. It reads the original record, so the sink must reject transforms.
-#[non_exhaustive]
 pub struct ChangeReader {
     context: Arc<dyn SinkContext>,
     tables: Vec<Arc<TableDescription>>,

@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 
 /// The serializable form of one partition's [`Applied`].
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct StoredCheckpoint {
     /// The offset of the next record to apply. `None` until the first commit.
     pub next_offset: Option<i64>,

@@ -73,7 +73,6 @@ pub trait Destination: Send + 'static {
 
 /// The result of a write after which the destination can still commit.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum Written {
     /// Every entry was written, or skipped under `errors.tolerance`.
     All,
@@ -84,7 +83,6 @@ pub enum Written {
 
 /// The flow of records at the time of [`Destination::check`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Traffic {
     /// A batch has just been written.
     Busy,

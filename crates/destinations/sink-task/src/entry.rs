@@ -8,7 +8,6 @@ use crate::selection::{DirectSelection, Omission};
 
 /// A queued record and its place in the source transaction. It dereferences to its decoded item.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Entry<T> {
     /// The record as it is stored in the log.
     pub record: LogRecord,

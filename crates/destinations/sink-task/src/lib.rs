@@ -48,24 +48,18 @@ mod writer;
 pub use change::{Change, ChangeReader};
 pub use checkpoint::StoredCheckpoint;
 pub use destination::{Destination, Traffic, Written};
+pub use direct::{Receipt, RowStream, Sequel, TableOffer, TakenOffer, offer_id};
 pub use entry::Entry;
 pub use policy::CommitPolicy;
-pub use progress::Reporter;
+pub use progress::{Reporter, rebuilds_of};
 pub use reader::{Decoded, Reader};
+pub use rebuild::Rebuilds;
+pub use removal::{
+    KeptRows, OtherWriter, REPAIRED_ROWS_FACT, Removal, ReplacingRead, SWEPT_ROWS_FACT,
+    kept_rows_facts, review, review_truncation,
+};
 pub use round::Round;
 pub use store::{Claim, ErrorCodes, Store};
 pub use task::ApplyTask;
-
-/// Items for Highwater's other crates. They can change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::direct::{Receipt, RowStream, Sequel, TableOffer, TakenOffer, offer_id};
-    pub use crate::progress::rebuilds_of;
-    pub use crate::rebuild::Rebuilds;
-    pub use crate::removal::{
-        KeptRows, OtherWriter, REPAIRED_ROWS_FACT, Removal, ReplacingRead, SWEPT_ROWS_FACT,
-        kept_rows_facts, review, review_truncation,
-    };
-}
 
 type Result<T> = std::result::Result<T, highwater_connector::ConnectorError>;

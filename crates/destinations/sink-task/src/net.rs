@@ -24,7 +24,6 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, Hash, Hasher, RandomState}
 use highwater_cdc::apply::Cell;
 
 /// The row of one change: the new row, or the old key of a delete.
-#[non_exhaustive]
 pub struct Image<'a, T> {
     index: usize,
     row: &'a [Cell<T>],
@@ -60,7 +59,6 @@ impl<'a, T: Eq> Image<'a, T> {
 
 /// A change that remains to be written.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Net<T> {
     /// The position of the change in its batch.
     pub index: usize,
@@ -103,7 +101,6 @@ impl Hasher for Prehashed {
 }
 
 /// Collects the changes of one table, in the source's order. It copies only rows that it merges.
-#[non_exhaustive]
 pub struct Reducer<'a, T: Clone> {
     done: Vec<Net<T>>,
     /// The keys that have changed since the last barrier.

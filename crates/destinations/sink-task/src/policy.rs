@@ -29,7 +29,6 @@ pub(crate) fn is_backlog(count: usize, commit_time_us: Option<i64>, now: SystemT
 
 /// The rule by which a destination's batches are formed and committed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum CommitPolicy {
     /// For a target whose commits are cheap, and whose uncommitted rows hold locks. Every batch that
     /// ends between two source transactions commits at once.

@@ -96,7 +96,6 @@ impl Progress {
 
 /// A destination's access to the status of its task. Any thread may use it.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Reporter {
     pub(crate) progress: watch::Sender<Progress>,
     pub(crate) errors: ErrorCodes,

@@ -32,7 +32,6 @@ pub trait Reader: Send + 'static {
 
 /// A reader's item, with the facts that decide where the target may commit.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Decoded<T> {
     /// The value that the destination receives.
     pub item: T,

@@ -12,7 +12,6 @@ use crate::selection::Omissions;
 use crate::{CommitPolicy, Destination, Entry, Reporter, Result};
 
 /// The state of the batches that a destination has written since its last commit.
-#[non_exhaustive]
 pub struct Round {
     checkpoints: BTreeMap<TopicPartition, Applied>,
     /// The partitions whose checkpoints the next commit stores.

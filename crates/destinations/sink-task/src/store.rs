@@ -74,7 +74,6 @@ pub trait Store: Send + 'static {
 }
 
 /// A destination, and the places at which its partitions resume.
-#[non_exhaustive]
 pub struct Claim<D> {
     /// The only writer that can commit the checkpoints.
     pub destination: D,
@@ -107,7 +106,6 @@ impl<D> Claim<D> {
 
 /// A sink's codes for the errors that all destinations share.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct ErrorCodes {
     interrupted: &'static str,
     position_lost: &'static str,

@@ -115,7 +115,6 @@ impl<T> Drop for TaskRun<T> {
 }
 
 /// The sink task that applies records to a [`Store`], so that each change takes effect once.
-#[non_exhaustive]
 pub struct ApplyTask<S: Store> {
     store: S,
     context: Option<Arc<dyn SinkContext>>,

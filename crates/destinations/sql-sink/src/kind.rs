@@ -10,10 +10,9 @@ use highwater_pipeline_traits::connector::Pipeline;
 use highwater_pipeline_traits::endpoint::{Endpoint, unusable_login};
 use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::host::Host;
-use highwater_pipeline_traits::kind::internal::{PromotionSource, PromotionTarget};
 use highwater_pipeline_traits::kind::{
-    CutoverLog, DestinationRequest, Draft, Field, Form, Naming, Place, Settings, SinkUrl, Target,
-    TargetKind, Verifier, dotted, literal_setting,
+    CutoverLog, DestinationRequest, Draft, Field, Form, Naming, Place, PromotionSource,
+    PromotionTarget, Settings, SinkUrl, Target, TargetKind, Verifier, dotted, literal_setting,
 };
 use highwater_pipeline_traits::login::Login;
 use highwater_pipeline_traits::operator::Operator;
@@ -29,7 +28,6 @@ use crate::checks::verify::verifier::StoredVerifier;
 /// The kind of the SQL sink's targets. It gets every URL that no other kind claims, because a
 /// database's URL can also be a list of properties.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct SqlKind;
 
 #[async_trait(?Send)]

@@ -9,7 +9,6 @@ use axum::http::Method;
 use highwater_api::backup::{
     BackupRequest, BackupResult, CopyJob, JobState, RestoreRequest, RestoreResult,
 };
-use highwater_api::build;
 use highwater_pipeline_traits::error::{CommandError, blocking};
 use highwater_pipeline_traits::server::{decode, fetch};
 use highwater_pipeline_traits::text::or_dash;
@@ -28,10 +27,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(300);
 /// Runs `highwater backup`.
 pub(crate) async fn backup(cli: &Cli, arguments: &BackupArguments) -> Result<Report, CommandError> {
     let result = match &arguments.data_dir {
-        None => {
-            run_on_server(cli, "backup", &build!(BackupRequest { dir: arguments.dir.clone() }))
-                .await?
-        }
+        None => run_on_server(cli, "backup", &BackupRequest { dir: arguments.dir.clone() }).await?,
         Some(data_dir) => {
             let data_dir = data_dir.clone();
             let dir = arguments.dir.clone();
@@ -81,11 +77,8 @@ pub(crate) async fn restore_topic(
     let TopicRestore { dir, topic, name, data_dir } = arguments;
     let result = match data_dir {
         None => {
-            let body = build!(RestoreRequest {
-                dir: dir.clone(),
-                topic: topic.clone(),
-                name: name.clone()
-            });
+            let body =
+                RestoreRequest { dir: dir.clone(), topic: topic.clone(), name: name.clone() };
             run_on_server(cli, "restore", &body).await?
         }
         Some(data_dir) => {

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use highwater_api::Received;
 use highwater_api::delivery::{
     DeadLetter, DeadLetterIds, DeadLetterQuery, DeadLetterResults, DeadLetters, LetterResolution,
     LetterResult, ReplayMethod,
 };
-use highwater_api::{Received, build};
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::server::{fetch, own_path, post, url_flag, with_query};
 use highwater_pipeline_traits::text::{or_dash, safe};
@@ -47,8 +47,7 @@ async fn page(
     limit: usize,
     all: bool,
 ) -> Result<Received<DeadLetters>, CommandError> {
-    let query =
-        build!(DeadLetterQuery { after: after.map(str::to_owned), limit: Some(limit), all });
+    let query = DeadLetterQuery { after: after.map(str::to_owned), limit: Some(limit), all };
     fetch(api, &with_query(&own_path(name, "/dead-letters"), &query)).await
 }
 
@@ -119,7 +118,7 @@ async fn resolve(
         // The server may handle only some of the ids, and returns the others.
         while !remaining.is_empty() {
             progress.say(&format!("{} of {} dead letters", results.len(), ids.len()));
-            let request = build!(DeadLetterIds { ids: remaining });
+            let request = DeadLetterIds { ids: remaining };
             let answer: Received<DeadLetterResults> = post(api, &path, &request).await?;
             raw_results.extend_from_slice(items(&answer.json["results"]));
             results.extend(answer.body.results);

@@ -1,8 +1,8 @@
 //! `highwater history`: prints the changes of one row, which the server returns one page at a time.
 
+use highwater_api::Received;
 use highwater_api::row_history::{EntryKind, HistoryEntry, KeyValue, RowHistory, RowHistoryQuery};
 use highwater_api::topics::{SourceTables, TableQuery};
-use highwater_api::{Received, build};
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::server::{fetch, own_path, with_query};
 use highwater_pipeline_traits::text::printable;
@@ -95,7 +95,7 @@ impl HistorySearch<'_> {
 /// Returns the topic with the table's changes. A name that is not that of a visible connector is
 /// taken as a topic, so that a grant on the topic is enough.
 async fn topic(api: &Api, arguments: &HistoryArguments) -> Result<String, CommandError> {
-    let query = build!(TableQuery { table: Some(arguments.table.clone()) });
+    let query = TableQuery { table: Some(arguments.table.clone()), ..Default::default() };
     let path = with_query(&own_path(&arguments.source, "/tables"), &query);
     match fetch::<SourceTables>(api, &path).await {
         Ok(listing) => listing.topic.flatten().ok_or_else(|| {
@@ -128,13 +128,14 @@ fn path(
     continuation: Option<&str>,
     limit: usize,
 ) -> String {
-    let query = build!(RowHistoryQuery {
+    let query = RowHistoryQuery {
         table: arguments.table.clone(),
         key: arguments.key.clone(),
         since: arguments.since.clone(),
         continuation: continuation.map(str::to_owned),
-        limit: Some(limit)
-    });
+        limit: Some(limit),
+        ..Default::default()
+    };
     with_query(&format!("/highwater/v1/topics/{}/row-history", segment(topic)), &query)
 }
 

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use highwater_api::Received;
 use highwater_api::moves::{
     MoveApproval, MoveDirection, MoveHistory, MovePlan, MoveRequest, MoveResult, RecordedMove,
 };
 use highwater_api::problem::ErrorObject;
 use highwater_api::scalar::Text;
-use highwater_api::{Received, build};
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::server::{fetch, own_path, post};
 use highwater_pipeline_traits::text::or_dash;
@@ -47,7 +47,7 @@ impl Move<'_> {
     /// Asks the server for the plan of the offset move. Returns an error if the server would refuse
     /// the move.
     async fn plan(&self, api: &Api) -> Result<Received<MovePlan>, CommandError> {
-        let body = build!(MoveRequest { to: self.to.clone(), partition: Some(self.partition()) });
+        let body = MoveRequest { to: self.to.clone(), partition: Some(self.partition()) };
         let plan: Received<MovePlan> = post(api, &self.path("plan"), &body).await?;
         let Some(refused) = plan.body.refused.as_ref().map(ErrorObject::details) else {
             return Ok(plan);
@@ -94,14 +94,15 @@ impl Move<'_> {
             Some(hash) => hash.to_owned(),
             None => or_dash(&self.plan(api).await?.body.hash),
         };
-        let body = build!(MoveApproval {
+        let body = MoveApproval {
             to: self.to.clone(),
             partition: Some(self.partition()),
             hash,
             reason: self.reason.to_owned(),
             allow_skip: self.allow_skip.map(str::to_owned),
-            resume: Some(self.resume)
-        });
+            resume: Some(self.resume),
+            ..Default::default()
+        };
         let applied = post::<Received<MoveResult>>(api, &self.path("apply"), &body).await;
         let answer = applied.map_err(|error| match error.code.as_str() {
             "OFFSET_PLAN_STALE" => {

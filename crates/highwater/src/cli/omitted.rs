@@ -3,7 +3,7 @@
 #[cfg(not(feature = "oracle"))]
 pub(super) mod oracle {
     use highwater_pipeline_traits::error::CommandError;
-    use highwater_pipeline_traits::kind::internal::feature_error;
+    use highwater_pipeline_traits::kind::feature_error;
     use serde_json::{Map, Value};
 
     use crate::cli::args::Import;
@@ -25,7 +25,7 @@ pub(super) mod oracle {
 #[cfg(not(feature = "servicenow"))]
 pub(super) mod servicenow {
     use highwater_pipeline_traits::error::CommandError;
-    use highwater_pipeline_traits::kind::internal::feature_error;
+    use highwater_pipeline_traits::kind::feature_error;
 
     use crate::cli::args::servicenow::ServiceNowCommand;
     use crate::output::Output;

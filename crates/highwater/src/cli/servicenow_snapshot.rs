@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use axum::http::Method;
-use highwater_api::internal::ConnectorState;
+use highwater_api::ConnectorState;
 use highwater_connector::Problem;
 use highwater_pipeline_traits::error::{CommandError, Exit, listed};
-use highwater_reports::internal::DetailedStatus;
+use highwater_reports::DetailedStatus;
 use highwater_servicenow::snapshot::{Request, Snapshots};
 use serde_json::{Value, json};
 

@@ -3,15 +3,14 @@
 use std::time::{Duration, Instant};
 
 use axum::http::Method;
-use highwater_api::internal::ConnectorState;
 use highwater_api::snapshots::{
     SnapshotAccepted, SnapshotProgress, SnapshotRequest, SnapshotState, TableSnapshot,
 };
-use highwater_api::{Received, build};
+use highwater_api::{ConnectorState, Received};
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::server::{decode, fetch};
 use highwater_pipeline_traits::text::or_dash;
-use highwater_reports::internal::DetailedStatus;
+use highwater_reports::DetailedStatus;
 use serde_json::{Value, json};
 
 use super::api::{Api, segment};
@@ -53,10 +52,10 @@ pub(crate) async fn run(cli: &Cli, arguments: &SnapshotArguments) -> Result<(), 
         return Ok(output::result(cli.output, &report.json, &progress_text(&report.body))?);
     }
 
-    let body = build!(SnapshotRequest {
+    let body = SnapshotRequest {
         tables: arguments.tables.clone(),
-        condition: arguments.condition.clone()
-    });
+        condition: arguments.condition.clone(),
+    };
     let earlier = match arguments.wait {
         true => report(&api, name, servicenow.as_ref(), &[]).await?.body,
         false => SnapshotProgress::default(),
@@ -257,7 +256,7 @@ async fn wait(
             let entries_json: Vec<_> =
                 tables.iter().map(|entry| entry_json(&report, entry)).collect();
             let result = json!({ "request": request.accepted.request, "tables": entries_json });
-            let ended = build!(SnapshotProgress { tables });
+            let ended = SnapshotProgress { tables, ..Default::default() };
             output::result(format, &result, &progress_text(&ended))?;
             return failure(name, &ended.tables, &request.flags).map_or(Ok(()), Err);
         }

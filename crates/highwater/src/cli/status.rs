@@ -15,7 +15,7 @@ use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::server::fetch;
 use highwater_pipeline_traits::text::{or_dash, safe};
 use highwater_pipeline_traits::units;
-use highwater_reports::internal::pipeline_names;
+use highwater_reports::pipeline_names;
 use serde_json::Value;
 
 use super::api::Api;

@@ -6,7 +6,7 @@ use highwater_pipeline::capture::SECRET_VARIABLE;
 use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::operator::{Event, Operator, Progress};
 use highwater_pipeline_traits::text::safe;
-use highwater_verify::internal::WAITING_STEP;
+use highwater_verify::WAITING_STEP;
 
 use super::args::pipeline::PipelineCommand;
 use super::args::{Cli, Command};

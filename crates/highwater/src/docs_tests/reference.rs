@@ -240,7 +240,7 @@ fn configuration_reference_matches_the_code() {
     let fresh = with_section(&fresh, "file sink keys", &table(sink.config().keys()));
     let http = highwater_http_sink::HttpSink::new(Default::default());
     let fresh = with_section(&fresh, "http sink keys", &table(http.config().keys()));
-    let documents = table(highwater_http_sink::internal::DOCUMENT_KEYS);
+    let documents = table(highwater_http_sink::DOCUMENT_KEYS);
     let fresh = with_section(&fresh, "document webhook keys", &documents);
     let fresh = with_section(&fresh, "topic keys", &topic_table());
     holds(&page(), &fresh);

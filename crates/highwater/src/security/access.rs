@@ -9,9 +9,9 @@ use axum::body::Body;
 use axum::extract::ConnectInfo;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use highwater_access::internal::{has_pipeline_grant, refresh_pipelines};
 use highwater_access::{
-    Access, Authorization, Certificate, Operation, Principal, Session, SubjectRules,
+    Access, AuthorizationHeader, Certificate, Operation, Principal, Session, SubjectRules,
+    has_pipeline_grant, refresh_pipelines,
 };
 use highwater_reports::response::http_error;
 use highwater_worker::{Caller, ON_BEHALF_OF};
@@ -334,8 +334,8 @@ impl HttpAccess {
         header: &[u8],
         peer: SocketAddr,
     ) -> Result<Session, Denial> {
-        let credentials = Authorization::parse(header).ok();
-        let scheme = credentials.as_ref().map_or("basic", Authorization::scheme);
+        let credentials = AuthorizationHeader::parse(header).ok();
+        let scheme = credentials.as_ref().map_or("basic", AuthorizationHeader::scheme);
         // Check the throttle while holding the permit, so that concurrent attempts cannot bypass
         // it.
         let permit = Arc::clone(&self.hashing).acquire_owned().await;
@@ -346,7 +346,7 @@ impl HttpAccess {
 
         // The check owns the permit and records its own result, because a client that disconnects
         // cancels this future but not the blocking task.
-        let is_password = matches!(credentials, Some(Authorization::Basic(..)));
+        let is_password = matches!(credentials, Some(AuthorizationHeader::Basic(..)));
         let access = Arc::clone(&self.access);
         let check = move || {
             let session = check_credentials(&access, credentials, scheme, peer);
@@ -370,13 +370,13 @@ impl HttpAccess {
 /// a malformed header. Blocks while it hashes a password.
 fn check_credentials(
     access: &Arc<Access>,
-    credentials: Option<Authorization>,
+    credentials: Option<AuthorizationHeader>,
     scheme: &'static str,
     peer: SocketAddr,
 ) -> Option<Session> {
     let session = match credentials {
-        Some(Authorization::Bearer(token)) => Session::of_token(access, &token),
-        Some(Authorization::Basic(name, password)) => {
+        Some(AuthorizationHeader::Bearer(token)) => Session::of_token(access, &token),
+        Some(AuthorizationHeader::Basic(name, password)) => {
             Session::of_password(access, &name, &password)
         }
         None => None,

@@ -1,8 +1,9 @@
 //! The routes that a grant on a pipeline opens, beyond those of its connectors and streams. No I/O.
 
 use axum::http::Method;
-use highwater_access::internal::{has_pipeline_grant, is_pipeline_granted, operates_destination};
-use highwater_access::{Operation, Session};
+use highwater_access::{
+    Operation, Session, has_pipeline_grant, is_pipeline_granted, operates_destination,
+};
 
 use super::roles::segments;
 

@@ -7,7 +7,6 @@
 
 use axum::http::Method;
 use highwater_access::{Operation, Resource, Session, is_internal, sees_all_parts};
-use highwater_api::build;
 use highwater_api::problem::ErrorDetails;
 use serde_json::{Value, json};
 
@@ -175,7 +174,7 @@ fn hide_rows(comparison: &mut Value) {
             let code = text(&error["code"]).to_owned();
             let what = format!("it ended with {code}, whose message only administrators see");
             let remedy = Some(format!("highwater explain {code}"));
-            *error = json!(build!(ErrorDetails { code, what, remedy }));
+            *error = json!(ErrorDetails { code, what, remedy, ..Default::default() });
         }
     };
 

@@ -18,7 +18,6 @@ use axum::{Json, Router};
 use highwater_api::backup::{
     BackupRequest, BackupResult, CopyJob, JobState, RestoreRequest, RestoreResult,
 };
-use highwater_api::build;
 use highwater_api::problem::ErrorObject;
 use highwater_pipeline_traits::cluster::time_text;
 use highwater_pipeline_traits::error::{CommandError, Exit};
@@ -137,14 +136,14 @@ impl Job {
             Some(Ok(result)) => (JobState::Done, Some(Some(result.clone())), None),
             Some(Err(error)) => (JobState::Failed, None, Some(ErrorObject::of(failed(error)))),
         };
-        build!(CopyJob {
+        CopyJob {
             dir: Some(self.dir.clone()),
             bytes_done: Some(self.progress.done().to_string()),
             bytes_total: Some(self.progress.total().to_string()),
             state,
             result,
-            error
-        })
+            error,
+        }
     }
 }
 
@@ -209,28 +208,29 @@ async fn last_restore(State(jobs): State<Arc<BackupJobs>>) -> Response {
 }
 
 fn job_response(job: Option<&Job>) -> Response {
-    Json(job.map_or_else(|| build!(CopyJob { state: JobState::None }), Job::report)).into_response()
+    Json(job.map_or_else(|| CopyJob { state: JobState::None, ..Default::default() }, Job::report))
+        .into_response()
 }
 
 /// Describes a finished backup.
 pub(crate) fn backed_up(dir: &Path, done: &BackupSummary) -> BackupResult {
-    build!(BackupResult {
+    BackupResult {
         dir: dir.to_owned(),
         topics: done.topics,
         partitions: done.partitions,
         bytes: done.bytes.to_string(),
         bytes_copied: done.copied.to_string(),
         made_at: time_text(done.made_at_ms),
-    })
+    }
 }
 
 /// Describes a finished restore.
 pub(crate) fn restored(done: &Restored) -> RestoreResult {
-    build!(RestoreResult {
+    RestoreResult {
         topics: done.topics.clone(),
         bytes: done.bytes.to_string(),
         new_id: done.new_id.map(|id| id.to_string()),
-    })
+    }
 }
 
 /// Converts a backup or restore error into a command error (rule U3).

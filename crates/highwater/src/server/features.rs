@@ -1,7 +1,7 @@
 //! The Cargo features of the program. A build without a feature lacks its crate, so the names of its
 //! connectors and URLs are repeated here. A test compares them with the crates'.
 
-use highwater_connector::internal::{Feature, MissingFeature};
+use highwater_connector::{Feature, MissingFeature};
 
 const ICEBERG: Feature = Feature {
     name: "iceberg",

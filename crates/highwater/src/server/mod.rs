@@ -29,7 +29,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_access::{Principal, Session};
-use highwater_api::build;
 use highwater_api::health::KafkaAddress;
 use highwater_api::lifecycle::FileRequest;
 use highwater_api::openapi::AllRoutes;
@@ -38,8 +37,7 @@ use highwater_pipeline_traits::cluster;
 use highwater_pipeline_traits::error::{CommandError, Exit, blocking};
 use highwater_reports::full_log;
 use highwater_streams::{Streams, StreamsConfig};
-use highwater_worker::internal::{TaskHolds, start_held};
-use highwater_worker::{Worker, WorkerError};
+use highwater_worker::{TaskHolds, Worker, WorkerError, start_held};
 use tokio::net::TcpListener;
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinHandle;
@@ -297,7 +295,7 @@ impl Server {
             server_routes.merge(doctor.router()).merge(kafka_route(settings, embedded.as_ref()));
         let server_routes = server_routes.merge(operations.router());
         let connect = worker.router().layer(axum::middleware::map_request(with_requester));
-        let connect = connect.layer(axum::Extension(AllRoutes::default()));
+        let connect = connect.layer(axum::Extension(AllRoutes));
         // The audits call these routes directly, without the access check of the HTTP listener.
         let unguarded = reports.merge(connect);
         let audits = Audits::start(operations_on(unguarded.clone()), &bootstrap)?;
@@ -373,7 +371,7 @@ fn kafka_route(settings: &Settings, embedded: Option<&EmbeddedLog>) -> axum::Rou
         });
     let cluster = settings.kafka_cluster.as_ref().map(ToString::to_string);
     let bootstrap = cluster.or(advertised).or(embedded.map(|log| log.address().to_string()));
-    let answer = axum::Json(build!(KafkaAddress { bootstrap }));
+    let answer = axum::Json(KafkaAddress { bootstrap });
     axum::Router::new().route("/highwater/v1/kafka", axum::routing::get(async move || answer))
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use highwater_connector::AllowedPaths;
-use highwater_database::internal::{IamPolicy, set_iam_policy};
+use highwater_database::{IamPolicy, set_iam_policy};
 use highwater_documents::DocumentWebhooks;
 #[cfg(any(feature = "meilisearch", feature = "opensearch", feature = "redis"))]
 use highwater_documents::Documents;
@@ -13,8 +13,7 @@ use highwater_kafka_client::Bootstrap;
 #[cfg(any(feature = "meilisearch", feature = "opensearch", feature = "redis"))]
 use highwater_keyed_sink::kind::KeyedKind;
 use highwater_pipeline_traits::host::Host;
-use highwater_pipeline_traits::kind::internal::set_missing_features;
-use highwater_pipeline_traits::kind::{Kinds, TargetKind};
+use highwater_pipeline_traits::kind::{Kinds, TargetKind, set_missing_features};
 use highwater_postgres::PostgresConnector;
 use highwater_sql_sink::{SqlKind, SqlSinkConnector};
 use highwater_worker::Plugin;
@@ -70,9 +69,9 @@ impl Registry {
             }
         }
 
-        kinds.add_target(SqlKind::default());
+        kinds.add_target(SqlKind);
         #[cfg(feature = "iceberg")]
-        kinds.add_target(highwater_iceberg::IcebergKind::default());
+        kinds.add_target(highwater_iceberg::IcebergKind);
         #[cfg(feature = "kafka")]
         kinds.add_target(highwater_kafka_sink::KafkaKind::default());
         #[cfg(feature = "redis")]

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use axum::Json;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use highwater_api::build;
 use highwater_api::health::{ComponentReadiness, NotReady, Ready};
 use highwater_storage::Opening;
 use parking_lot::Mutex;
@@ -92,12 +91,8 @@ impl Readiness {
     /// Answers `GET /highwater/v1/health/ready`.
     pub(crate) fn answer(&self) -> Response {
         if self.phase() == Phase::Ready {
-            return Json(build!(Ready {
-                ready: true,
-                what: self.what(),
-                parts: self.parts().into()
-            }))
-            .into_response();
+            return Json(Ready { ready: true, what: self.what(), parts: self.parts().into() })
+                .into_response();
         }
         self.refusal()
     }
@@ -111,7 +106,7 @@ impl Readiness {
         } else {
             ("starting", "SERVER_STARTING", "retry in a few seconds")
         };
-        let body = build!(NotReady {
+        let body = NotReady {
             status: status.to_owned(),
             error_code: StatusCode::SERVICE_UNAVAILABLE.as_u16(),
             message: self.what(),
@@ -121,7 +116,7 @@ impl Readiness {
             remedy: remedy.to_owned(),
             ready: false,
             parts: self.parts().into(),
-        });
+        };
         let retry = [(header::RETRY_AFTER, HeaderValue::from_static("2"))];
         (StatusCode::SERVICE_UNAVAILABLE, retry, Json(body)).into_response()
     }
@@ -154,11 +149,11 @@ fn parts(
             phase if phase == own_phase => starting_text,
             _ => ready_text,
         };
-        build!(ComponentReadiness {
+        ComponentReadiness {
             part: name.to_owned(),
             ready: phase > own_phase && phase != Phase::Stopping,
-            what: what.to_owned()
-        })
+            what: what.to_owned(),
+        }
     };
     [
         part("log", Phase::Log, "", log, log),

@@ -6,7 +6,7 @@
 
 use highwater_kafka_client::{Admin, Bootstrap, KafkaError, OffsetSpec, Reader};
 use highwater_pipeline_traits::cluster::is_denied;
-use highwater_streams::internal::create_state_topic;
+use highwater_streams::create_state_topic;
 
 const COMMON_TOPIC: &str = "highwater.streams";
 const DEFAULT_CONFIGS_TOPIC: &str = "highwater.configs";

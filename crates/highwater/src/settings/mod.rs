@@ -23,14 +23,13 @@ use highwater_connector::{
 };
 use highwater_http_sink::{ALLOWED_URLS, AllowedUrls};
 use highwater_kafka_client::Bootstrap;
-use highwater_pipeline::internal::referenced_login;
+use highwater_pipeline::referenced_login;
 use highwater_pipeline_traits::cluster;
 use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::host::{ALLOWED_ENV, ALLOWED_PATHS, Permission};
 use highwater_pipeline_traits::kind::Kinds;
 use highwater_storage::{ArchiveConfig, CompactionConfig};
-use highwater_worker::internal::read_logins_with;
-use highwater_worker::{ExactlyOnceSupport, WorkerConfig};
+use highwater_worker::{ExactlyOnceSupport, WorkerConfig, read_logins_with};
 
 use crate::host::DiskQuota;
 use crate::output;
@@ -379,7 +378,6 @@ fn add_allowed(values: &mut Values, entries: &[Permission]) -> Result<(), Comman
             Permission::Folder(folder) => (ALLOWED_PATHS, folder.to_string_lossy().into_owned()),
             Permission::Url(url) => (ALLOWED_URLS, url.clone()),
             Permission::Variable(name) => (ALLOWED_ENV, (*name).to_owned()),
-            _ => continue,
         };
         // The part before the comma would be allowed instead.
         if value.contains(',') {

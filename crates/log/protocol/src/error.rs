@@ -9,7 +9,6 @@ use crate::ApiKey;
 /// The connection that carried the message can no longer be trusted, because later bytes may not
 /// start at a message boundary.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum DecodeError {
     /// The bytes end inside a field.
     #[error("the message ends inside a field: {needed} bytes needed, {left} left")]

@@ -46,7 +46,6 @@ mod messages;
 mod reader;
 pub mod records;
 #[cfg(any(test, feature = "fuzz"))]
-#[doc(hidden)]
 pub mod sample;
 pub mod stored;
 #[cfg(test)]

@@ -5,7 +5,6 @@ use std::io::Write as _;
 /// The choice among equivalent escape sequences. Keys are compared and partitioned as bytes, so an
 /// output must keep the style with which it was released.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub enum Escapes {
     /// The style of the default record format, which has `\u0008` and `\u000c` for `\b` and `\f`.
     #[default]

@@ -10,7 +10,6 @@ pub const NOT_CAPTURED: &str = "NOT_CAPTURED";
 
 /// The amount of a catalog to read. Each level includes the previous one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-#[non_exhaustive]
 pub enum Detail {
     /// The names of tables. A source that needs them to be named lists all that it has.
     Names,
@@ -24,7 +23,6 @@ pub enum Detail {
 
 /// The definitions of the tables that a connector's configuration selects.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Definitions {
     /// The dialect of all SQL fragments.
     pub dialect: Dialect,
@@ -59,7 +57,6 @@ impl Definitions {
 
 /// The name of a table or of another object in a schema.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-#[non_exhaustive]
 pub struct Name {
     /// Oracle's pluggable database.
     pub container: Option<String>,
@@ -96,7 +93,6 @@ impl Name {
 
 /// A table's definition.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Table {
     /// The table's name.
     pub name: Name,
@@ -114,7 +110,6 @@ pub struct Table {
 
 /// The way in which records carry a column.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub enum Delivery {
     /// The column's values.
     #[default]
@@ -129,7 +124,6 @@ pub enum Delivery {
 
 /// A column's definition. A string is empty if the column has no such clause.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Column {
     /// The column's name.
     pub name: String,
@@ -149,7 +143,6 @@ pub struct Column {
 
 /// The state of a sequence or an identity.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Counter {
     /// The step between two values. It is negative for a descending counter.
     pub increment: i128,
@@ -166,7 +159,6 @@ impl Counter {
 
 /// A sequence.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Sequence {
     /// The sequence's name.
     pub name: Name,
@@ -184,7 +176,6 @@ pub struct Sequence {
 
 /// An index or a unique constraint.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Index {
     /// The index's name.
     pub name: String,
@@ -198,7 +189,6 @@ pub struct Index {
 
 /// A foreign key.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct ForeignKey {
     /// The constraint's name.
     pub name: String,
@@ -220,7 +210,6 @@ pub struct ForeignKey {
 
 /// An object that is only listed, such as a view, a trigger or a check constraint.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Other {
     /// The kind of object, such as `view`.
     pub kind: String,

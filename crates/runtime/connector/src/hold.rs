@@ -38,7 +38,6 @@ impl Hold {
 
 /// Something that a connector needs in its source database, such as a slot or a publication.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct SourceObject {
     /// Its kind and name, for messages. Two connectors of one database share an object if this text
     /// is equal.

@@ -64,6 +64,7 @@ mod value_format;
 pub use allowed_paths::{AllowedPaths, identity};
 pub use dialect::Dialect;
 pub use error::{BY_ITSELF, CONNECTOR_NAME, ConnectorError, ErrorKind, Retry};
+pub use feature::{ClassNames, FEATURE_MISSING, Feature, MissingClass, MissingFeature};
 pub use finding::{Finding, SOURCE_BUSY, Severity};
 pub use header::generation::{GENERATION_HEADER, Generation, GenerationMark};
 pub use header::hw::{HW_HEADER, Hw, HwError, RecordId};
@@ -96,7 +97,13 @@ pub use record::{
     NEW_KEY_HEADER, OLD_KEY_HEADER, OtherKey, RecordKind, RecordValues, SourceItem, SourceRecord,
     ValueRecord,
 };
-pub use sink::operations::{Attempt, Replay, Resender, RuleSettings, WorkerOptions};
+pub use sink::operations::{
+    Attempt, AttemptContent, AttemptedRow, Replay, RequestRepeater, Resender, RuleSettings,
+    SampleRow, WorkerOptions,
+};
+pub use sink::rebuild_store::{
+    RebuildEdit, RebuildLedger, RebuildStore, SourceReads, TableRebuild,
+};
 pub use sink::removal_evidence::{LastMove, RemovalEvidence, RestartHistory};
 pub use sink::{
     Begin, LogRecord, Receipt, SinkConnector, SinkContext, SinkFailure, SinkOffsets, SinkProgress,
@@ -117,36 +124,3 @@ pub use url::{
     name_pattern, wildcard_pattern,
 };
 pub use value_format::ValueFormat;
-
-/// Items for Highwater's other crates. They can change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::feature::{ClassNames, FEATURE_MISSING, Feature, MissingClass, MissingFeature};
-    pub use crate::sink::operations::{AttemptContent, AttemptedRow, RequestRepeater, SampleRow};
-    pub use crate::sink::rebuild_store::{
-        RebuildEdit, RebuildLedger, RebuildStore, SourceReads, TableRebuild,
-    };
-}
-
-// Former names.
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "renamed to `RedeliveryCount`")]
-pub type Repeats = RedeliveryCount;
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "renamed to `OperatorAction`")]
-pub type Order = OperatorAction;
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "renamed to `ActionWrite`")]
-pub type OrderedWrite = ActionWrite;
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "renamed to `SinkFailure`")]
-pub type SinkTrouble = SinkFailure;
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "renamed to `Retention`")]
-pub type Keeps = Retention;
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "renamed to `OffsetDecision`")]
-pub type OffsetVerdict = OffsetDecision;
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "renamed to `PropertyOutcome`")]
-pub type Fate = PropertyOutcome;

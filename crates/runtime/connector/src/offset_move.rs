@@ -4,8 +4,7 @@ use std::fmt;
 
 use bytes::Bytes;
 
-use crate::remedy::OffsetEdit;
-use crate::remedy::internal::DISCARDS;
+use crate::remedy::{DISCARDS, OffsetEdit};
 use crate::{ConnectorError, ErrorKind, Hw, OffsetDecision, SourceOffset};
 
 /// Returns the suggested fix for a connector that cannot resume from its offset: the text `goal`,

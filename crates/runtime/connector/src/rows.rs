@@ -53,7 +53,6 @@ pub trait RowReader {
 
 /// The inputs of a [`RowReader`] besides the connector's configuration.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct ReadContext<'a> {
     /// Every version of the tables that the connector has described. Empty if it is unknown.
     pub descriptions: &'a [TableDescription],
@@ -90,7 +89,6 @@ pub enum RowChoice<'a> {
 
 /// A table of a source.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct ReadTable {
     /// The name in [`TableDescription::table`].
     pub name: String,
@@ -108,7 +106,6 @@ pub struct ReadTable {
 
 /// The definition of a table.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct ReadLayout {
     /// All columns, under the names that records give them.
     pub columns: Vec<ReadColumn>,
@@ -126,7 +123,6 @@ impl ReadLayout {
 
 /// A column of a table.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct ReadColumn {
     /// The column's name.
     pub name: String,
@@ -143,7 +139,6 @@ impl ReadColumn {
 
 /// The kind of a column's values. Each value has the text that a record gives it, except as noted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum ValueKind {
     /// Text that is compared exactly.
     Text,
@@ -182,7 +177,6 @@ pub enum ReadValue {
 
 /// The category of a [`ReadError`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum ReadCause {
     /// The source is unreachable. The comparison ends.
     Connection,
@@ -196,7 +190,6 @@ pub enum ReadCause {
 
 /// A failure of a [`RowReader`].
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct ReadError {
     /// The category.
     pub cause: ReadCause,

@@ -189,7 +189,6 @@ pub trait SinkConnector: Send + Sync {
     ///
     /// # Errors
     /// If the configuration is invalid, or the row cannot be encoded.
-    #[doc(hidden)]
     async fn send_sample(
         &self,
         _config: &Config,
@@ -252,7 +251,6 @@ pub trait SinkConnector: Send + Sync {
 
 /// The result of [`SinkContext::source_barrier`].
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct SourceBarrier {
     /// The records before this offset have the whole effect of every earlier schema change.
     pub offset: i64,
@@ -296,13 +294,11 @@ pub trait SinkContext: Send + Sync {
     fn note_attempt(&self, _attempt: Attempt) {}
 
     /// Like [`Self::note_attempt`], with the rows of the request.
-    #[doc(hidden)]
     fn note_attempt_of(&self, attempt: Attempt, _rows: Vec<AttemptedRow>) {
         self.note_attempt(attempt);
     }
 
     /// Like [`Self::note_attempt`], with the whole content of the request.
-    #[doc(hidden)]
     fn note_attempt_with(&self, attempt: Attempt, content: AttemptContent) {
         self.note_attempt_of(attempt, content.rows);
     }
@@ -396,7 +392,6 @@ pub trait SinkContext: Send + Sync {
 
     /// Returns false if the worker has a source that writes `topic`, and that source is not running.
     /// It does not contact the source's database.
-    #[doc(hidden)]
     fn is_source_running(&self, _topic: &str) -> bool {
         true
     }

@@ -82,7 +82,6 @@ pub trait UrlForm: Send + Sync {
 
 /// A cause of a finding to which a pipeline reacts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum FindingCause {
     /// The database rejected the credentials.
     LoginRefused,
@@ -98,7 +97,6 @@ pub const RECOVERY_POLICY: &str = "recovery.policy";
 
 /// The reason why a source cannot resume, so that it must start over.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum LostPosition {
     /// The database has discarded unread changes, and shows no break in its history.
     Expired,
@@ -125,7 +123,6 @@ impl LostPosition {
 
 /// Data of a captured table that a snapshot can lack, although no setting excludes it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum SnapshotGap {
     /// The columns that the table's capture instance does not have.
     UncapturedColumns,

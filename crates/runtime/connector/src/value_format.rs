@@ -4,7 +4,6 @@
 ///
 /// Each record states its own format, because the settings can change within one table version.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum ValueFormat {
     /// The source's own representation. For a database, that is the text which it prints.
     Source,

@@ -2,7 +2,7 @@
 
 use highwater_api::warnings::Acknowledgement;
 use highwater_cdc::rules::Warning;
-use highwater_cdc::source::internal::CodedWarning;
+use highwater_cdc::source::CodedWarning;
 use highwater_connector::{Finding, Severity};
 
 use crate::api_error::ApiError;
@@ -106,7 +106,7 @@ fn findings_for_warnings(stream: &str, mut warnings: Vec<Warning>) -> Vec<Findin
 
 #[cfg(test)]
 mod tests {
-    use highwater_cdc::source::internal::warning_code::NEEDS_REVIEW;
+    use highwater_cdc::source::warning_code::NEEDS_REVIEW;
     use serde_json::json;
 
     use super::*;

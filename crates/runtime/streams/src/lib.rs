@@ -58,13 +58,8 @@ mod tests;
 pub use config::{Limits, ModesOf, OldValuesOf, StreamsConfig, WriterOf};
 pub use counters::describe_metrics;
 pub use error::StreamsError;
+pub use registry::store::create_state_topic;
 pub use resource::complete_definition;
 pub use retention::Retention;
 pub use session::refusal::CloseOnRefusal;
 pub use streams::Streams;
-
-/// Items for Highwater's other crates. They can change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::registry::store::create_state_topic;
-}

@@ -13,16 +13,14 @@ use tokio::sync::{Mutex, Semaphore};
 
 use crate::api::rest;
 use crate::config::StreamsConfig;
-use crate::doctor;
 use crate::error::StreamsError;
-use crate::registry::Registry;
 use crate::registry::lease::Leases;
-use crate::registry::store;
-use crate::retention;
+use crate::registry::{Registry, store};
 use crate::service::Service;
 use crate::source::kafka_log::KafkaLog;
 use crate::source::log::Log;
 use crate::source::schema_cache::SchemaCache;
+use crate::{doctor, retention};
 
 /// Maximum number of new connections that may scan a topic for their starting point at the same
 /// time. Further connections wait.
@@ -74,7 +72,6 @@ impl Streams {
     }
 
     /// Sets the function that resolves a stream's `maskKey`. Only the first call has an effect.
-    #[doc(hidden)]
     pub fn set_secret_lookup(
         &self,
         lookup: impl Fn(&str) -> Result<String, String> + Send + Sync + 'static,
@@ -84,7 +81,6 @@ impl Streams {
 
     /// Sets the function that supplies the snapshots for a stream with a `where`. Only the first call
     /// has an effect.
-    #[doc(hidden)]
     pub fn set_filtered_baselines(
         &self,
         baselines: impl Fn(DestinationShape) -> Arc<dyn Baselines> + Send + Sync + 'static,
@@ -147,7 +143,6 @@ impl Streams {
     }
 
     /// Returns the same statuses without starting a check, which would log in to the sources.
-    #[doc(hidden)]
     pub fn known_statuses(&self) -> Vec<StreamStatus> {
         crate::api::status::cached_statuses(&self.service)
     }
@@ -158,7 +153,6 @@ impl Streams {
     }
 
     /// Does what [`Self::examine`] does, but reports the `acknowledged` warnings as notes.
-    #[doc(hidden)]
     pub async fn examine_with(&self, acknowledged: &[Acknowledgement]) -> Vec<Finding> {
         doctor::examine(&self.service, acknowledged).await
     }

@@ -48,8 +48,3 @@ pub use predicate::{PREDICATES, Predicate, predicate_keys};
 pub use record::Record;
 pub use record_part::RecordPart;
 pub use transform::{Applied, Transform};
-
-// Former names.
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "renamed to `RecordPart`")]
-pub type Place = RecordPart;

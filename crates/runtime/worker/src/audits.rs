@@ -4,13 +4,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_api::build;
 use highwater_api::repair::RebuildStatus;
+use highwater_cdc::ExtraRowsFinding;
 use highwater_cdc::baseline::SourceTables;
-use highwater_cdc::internal::ExtraRowsFinding;
 use highwater_cdc::repair::Repair;
-use highwater_connector::internal::{RebuildLedger, TableRebuild};
-use highwater_connector::{ConnectorError, RecordPath};
+use highwater_connector::{ConnectorError, RebuildLedger, RecordPath, TableRebuild};
 use serde_json::Value;
 
 use crate::Worker;
@@ -117,7 +115,7 @@ impl Worker {
                 pending.push(table);
             }
         }
-        Ok(build!(RebuildStatus { stopped: Vec::from_iter(stopped), pending }))
+        Ok(RebuildStatus { stopped: Vec::from_iter(stopped), pending })
     }
 
     /// Stores an operator's request to rebuild tables. The sink's task reads it at its next start.

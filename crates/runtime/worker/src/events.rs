@@ -1,8 +1,7 @@
 //! The worker's part in a pipeline's recent events.
 
-use highwater_api::build;
 use highwater_api::events::{EventKind, PipelineEvent};
-use highwater_cdc::internal::{HandledEvent, RecentEvents};
+use highwater_cdc::{HandledEvent, RecentEvents};
 use jiff::Timestamp;
 
 use crate::Worker;
@@ -27,12 +26,12 @@ pub fn recent_events(worker: &Worker, connectors: &[&str]) -> Vec<PipelineEvent>
 }
 
 fn to_pipeline_event(connector: &str, event: HandledEvent) -> PipelineEvent {
-    build!(PipelineEvent {
+    PipelineEvent {
         at: format!("{:.0}", Timestamp::from_microsecond(event.at_us).unwrap_or_default()),
         kind: if event.is_recovery { EventKind::Recovery } else { EventKind::Handled },
         part: connector.to_owned(),
         what: event.what,
-    })
+    }
 }
 
 /// Records that the leader has begun an automatic recovery of the pipeline with this source.

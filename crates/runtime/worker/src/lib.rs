@@ -71,11 +71,12 @@ mod test_support;
 mod trails;
 mod worker;
 
+pub use audits::note_extra_rows;
 pub use config::client_overrides::reason_to_ignore;
 pub use config::client_settings::{CLIENT_SETTINGS, Client, ClientSettings, OverrideHandling};
 pub use config::converter_keys::record_keys;
 pub use config::keys::worker_keys;
-pub use config::masking::is_suspect;
+pub use config::masking::{is_secret_of_unknown_class, is_suspect};
 pub use config::sink_keys::sink_keys;
 pub use config::validation_pool::ValidationPool;
 pub use config::worker_config::{
@@ -83,45 +84,30 @@ pub use config::worker_config::{
     WorkerConfig, WriterFactory,
 };
 pub use connectors_dir::declaration::Declaration;
-pub use connectors_dir::files::check_connector_files;
+pub use connectors_dir::files::{check_connector_files, check_files_without};
+pub use events::{note_recovery, note_repair, recent_events};
+pub use group_support::{
+    files_of_leader, member_id, pipeline_file_findings, share_files, share_streams,
+    streams_of_peers,
+};
+pub use herder::TaskHolds;
 pub use herder::sink_inputs::{EffectiveSettings, Feed, SinkInputs, TrailPosition};
 pub use highwater_connect_data::Role;
-pub use pipeline_support::{ResolvedSettings, StoredSettings};
+pub use pipeline_support::{
+    ResolvedSettings, StoredSettings, acknowledgements, deleted_sink_offset, file_errors,
+    file_problem, hold_tasks, is_folder_read, revisions, start_held, topic_creators,
+};
 pub use plugins::Plugin;
 pub use record_layout::RecordLayout;
 pub use rest::Requester;
 pub use rest::forward::{Caller, ON_BEHALF_OF};
-pub use secrets::providers::SecretProviders;
+pub use secrets::providers::{SecretProviders, read_logins_with};
+pub use status::FileProblem;
 pub use summary::{ConnectorSummary, ConnectorTopics};
 pub use telemetry::loggers::{LogLevel, Logger, Loggers, NoLoggers, ROOT};
 pub use trails::metrics::describe_metrics;
 pub use trails::retention::TrailReaders;
 pub use worker::{Worker, WorkerError};
 
-/// Items for Highwater's other crates. They can change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::audits::note_extra_rows;
-    pub use crate::config::masking::is_secret_of_unknown_class;
-    pub use crate::connectors_dir::files::check_files_without;
-    pub use crate::events::{note_recovery, note_repair, recent_events};
-    pub use crate::group_support::{
-        files_of_leader, member_id, pipeline_file_findings, share_files, share_streams,
-        streams_of_peers,
-    };
-    pub use crate::herder::TaskHolds;
-    pub use crate::pipeline_support::{
-        acknowledgements, deleted_sink_offset, file_errors, file_problem, hold_tasks,
-        is_folder_read, revisions, start_held, topic_creators,
-    };
-    pub use crate::secrets::providers::read_logins_with;
-    pub use crate::status::FileProblem;
-}
-
 /// The former name of [`ValidationPool`].
 pub type Checks = ValidationPool;
-
-// Former names.
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "renamed to `OverrideHandling`")]
-pub type Fate = OverrideHandling;

@@ -9,8 +9,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::middleware::from_fn_with_state;
 use highwater_api::warnings::Acknowledgement;
-use highwater_connector::internal::MissingFeature;
-use highwater_connector::{Finding, Problem};
+use highwater_connector::{Finding, MissingFeature, Problem};
 use highwater_kafka_client::KafkaError;
 use serde::Deserialize;
 use serde_json::Value;
@@ -25,7 +24,6 @@ use crate::storage::config_records;
 use crate::{Plugin, Worker, WorkerConfig, WorkerError};
 
 /// A connector's configuration as it is stored. It has no `Debug`, because it holds secrets.
-#[non_exhaustive]
 pub struct StoredSettings {
     /// The settings with their literal secrets and unresolved references. They must never be shown.
     pub stored: BTreeMap<String, String>,

@@ -28,7 +28,6 @@ pub struct RecordLayout {
 
 impl Worker {
     /// Returns the tables that a source captures, or `None` if it does not report them.
-    #[doc(hidden)]
     pub async fn source_tables(&self, source: &str) -> Option<SourceTables> {
         Box::pin(self.herder.sources.source_tables(source)).await
     }

@@ -124,7 +124,6 @@ impl Worker {
     }
 
     /// Returns the service that finds the start of a consumer whose `shape` has a condition.
-    #[doc(hidden)]
     pub fn filtered_baselines(&self, shape: DestinationShape) -> Arc<dyn Baselines> {
         Arc::new(FilteredBaselines { finder: Arc::clone(&self.herder.baselines), shape })
     }

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use highwater_cdc::source::internal::warning_code;
-use highwater_cdc::source::{self, CapturedTables, DatabaseSource, Entry, Status, tick};
+use highwater_cdc::source::{
+    self, CapturedTables, DatabaseSource, Entry, Status, tick, warning_code,
+};
 use highwater_cdc::task::now_us;
 use highwater_connector::{ConnectorError, Retry, SourceOffset};
 use highwater_database::mysql::Flavor;

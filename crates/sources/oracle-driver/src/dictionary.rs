@@ -179,8 +179,10 @@ impl TableViews<'_> {
     /// Returns the columns that have a default, or `None` if the table does not exist. The `CDB_`
     /// view lacks the default itself, which is a LONG.
     pub(crate) fn defaults(&mut self) -> Result<Option<ColumnDefaults>, SessionError> {
-        let mut defaults = ColumnDefaults::default();
-        defaults.columns = self.columns()?.into_iter().map(|(column, _)| column.name).collect();
+        let mut defaults = ColumnDefaults {
+            columns: self.columns()?.into_iter().map(|(column, _)| column.name).collect(),
+            ..Default::default()
+        };
         if defaults.columns.is_empty() {
             return Ok(None);
         }

@@ -2,8 +2,7 @@
 
 use std::fmt;
 
-use highwater_connector::remedy::Action;
-use highwater_connector::remedy::internal::DISCARDS;
+use highwater_connector::remedy::{Action, DISCARDS};
 use highwater_connector::{BY_ITSELF, ConnectorError, ErrorKind};
 use thiserror::Error;
 

@@ -158,10 +158,12 @@ impl RowReader for OracleRows {
         names.sort();
         names.dedup();
         let table = |name: TableName| {
-            let mut table = ReadTable::default();
-            table.name = name.described();
-            table.dialect = Some(Dialect::Oracle);
-            table.database = Some(database.clone());
+            let mut table = ReadTable {
+                name: name.described(),
+                dialect: Some(Dialect::Oracle),
+                database: Some(database.clone()),
+                ..Default::default()
+            };
             (table.schema, table.table) = (Some(name.owner), name.table);
             table
         };

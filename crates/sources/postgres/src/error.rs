@@ -344,7 +344,7 @@ pub(crate) fn with_iam_remedy(
     if login.iam().is_none() || error.code != code::LOGIN || error.kind != ErrorKind::Source {
         return error;
     }
-    ConnectorError { remedy: highwater_database::internal::IAM_REMEDY.to_owned(), ..error }
+    ConnectorError { remedy: highwater_database::IAM_REMEDY.to_owned(), ..error }
 }
 
 /// Converts a query error to a `ConnectorError`.

@@ -186,15 +186,17 @@ impl Collector {
         table.is_captured = source.is_tracked;
         for row in rows {
             let (Some(number), declared) = (row.int(1), sql_type(row)) else { continue };
-            let mut column = Column::default();
-            column.name = self.column_names.get(&(id, number)).cloned().unwrap_or_default();
-            // Descriptions call it binary(8), which hides that the server supplies the values.
-            column.declared = if declared.name == "timestamp" {
-                "rowversion".to_owned()
-            } else {
-                declared.to_string()
+            let mut column = Column {
+                name: self.column_names.get(&(id, number)).cloned().unwrap_or_default(),
+                // Descriptions call it binary(8), which hides that the server supplies the values.
+                declared: if declared.name == "timestamp" {
+                    "rowversion".to_owned()
+                } else {
+                    declared.to_string()
+                },
+                is_nullable: row.flag(8),
+                ..Default::default()
             };
-            column.is_nullable = row.flag(8);
             let mut with_rules = ColumnSchema::new(&column.name, LogicalType::Text, true);
             rules.apply(&source.name.plain(), &mut with_rules, declared.length());
             let is_missing = layout.is_some_and(|it| it.missing.iter().any(|own| own.id == number));
@@ -287,10 +289,12 @@ impl Collector {
         // 8 filter, 9 column id, 10 key ordinal (0 outside the key), 11 is descending.
         let is_plain = first.number(3).is_some_and(|kind| PLAIN_INDEXES.contains(&kind));
         let keys = rows.iter().filter(|row| !is_plain || row.number(10) != Some(0));
-        let mut index = Index::default();
-        index.name = first.text(2).unwrap_or_default();
-        index.is_unique = first.flag(5);
-        index.columns = self.names(id, keys.clone(), 9);
+        let mut index = Index {
+            name: first.text(2).unwrap_or_default(),
+            is_unique: first.flag(5),
+            columns: self.names(id, keys.clone(), 9),
+            ..Default::default()
+        };
         let descending = self.names(id, keys.filter(|row| row.flag(11)), 9);
         let included = rows.iter().filter(|row| is_plain && row.number(10) == Some(0));
         let included = self.names(id, included, 9);
@@ -333,12 +337,14 @@ impl Collector {
             };
 
             let parent_id = first.int(3).unwrap_or_default();
-            let mut key = ForeignKey::default();
-            key.name = first.text(2).unwrap_or_default();
-            key.columns = self.names(id, rows.iter(), 7);
-            key.parent_columns = self.names(parent_id, rows.iter(), 8);
-            key.actions = action("DELETE", first.number(4)) + &action("UPDATE", first.number(5));
-            key.is_unvalidated = first.flag(9);
+            let mut key = ForeignKey {
+                name: first.text(2).unwrap_or_default(),
+                columns: self.names(id, rows.iter(), 7),
+                parent_columns: self.names(parent_id, rows.iter(), 8),
+                actions: action("DELETE", first.number(4)) + &action("UPDATE", first.number(5)),
+                is_unvalidated: first.flag(9),
+                ..Default::default()
+            };
             let start = format!("FOREIGN KEY ({}) REFERENCES", quoted_list(&key.columns));
             match self.table_names.get(&parent_id).cloned() {
                 None => {

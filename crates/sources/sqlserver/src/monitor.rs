@@ -2,8 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use highwater_cdc::source::Status;
-use highwater_cdc::source::internal::{CodedWarning, warning_code};
+use highwater_cdc::source::{CodedWarning, Status, warning_code};
 use highwater_cdc::task::now_us;
 
 use crate::catalog::capture_job;

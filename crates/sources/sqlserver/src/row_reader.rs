@@ -192,10 +192,12 @@ impl RowReader for SqlServerRows {
         let is_selected =
             |name: &&TableName| settings.selects(name, &all) && !settings.is_signal_table(name);
         let table = |name: &TableName| {
-            let mut table = ReadTable::default();
-            table.name = name.to_string();
-            table.dialect = Some(Dialect::SqlServer);
-            table.database = Some(settings.login.database.clone());
+            let mut table = ReadTable {
+                name: name.to_string(),
+                dialect: Some(Dialect::SqlServer),
+                database: Some(settings.login.database.clone()),
+                ..Default::default()
+            };
             (table.schema, table.table) = (Some(name.schema.clone()), name.table.clone());
             if catalog.unlisted.contains(name) {
                 table.uncaptured = Some("the settings exclude its capture instances".to_owned());

@@ -12,7 +12,6 @@ impl Login {
     ///
     /// # Errors
     /// Returns a message that names an invalid or missing setting.
-    #[doc(hidden)]
     pub fn with_iam(mut self, text: &dyn Fn(&str) -> String) -> Result<Self, String> {
         if let Some(IamLogin(settings)) = IamLogin::read(text)? {
             self.check_iam_tls()?;
@@ -22,7 +21,6 @@ impl Login {
     }
 
     /// Returns the IAM login, if tokens replace the password.
-    #[doc(hidden)]
     pub fn iam(&self) -> Option<IamLogin> {
         let settings = self.password.token_settings();
         (!settings.is_empty()).then(|| IamLogin(settings.clone()))

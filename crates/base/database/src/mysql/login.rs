@@ -6,10 +6,11 @@ use std::time::Duration;
 use bytes::BytesMut;
 use highwater_connector::remedy::RESTART;
 use highwater_connector::{ConnectorError, ErrorKind, Retry};
-use highwater_net::tls::internal::{certificate_defect, unverified_name};
 use highwater_net::tls::rustls::Error as TlsError;
 use highwater_net::tls::rustls::pki_types::ServerName;
-use highwater_net::tls::{self, ClientTls, Password, Pem, PemPlace, TlsConnector};
+use highwater_net::tls::{
+    self, ClientTls, Password, Pem, PemPlace, TlsConnector, certificate_defect, unverified_name,
+};
 use mysql_common::auth::plugins::{ChallengeResponsePlugin as _, Context};
 use mysql_common::constants::CapabilityFlags;
 use mysql_common::io::ParseBuf;

@@ -20,9 +20,6 @@ pub use login::{Login, SslMode, client_tls};
 pub(crate) use url::resolve;
 pub use url::with_key_file;
 
-#[expect(deprecated, reason = "programs written against 0.2.0 use it")]
-pub use crate::url_keys::mysql as url_keys;
-
 /// The kind of server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Flavor {

@@ -34,7 +34,6 @@ pub fn join_statements<'a>(statements: &[&'a str], limit: usize) -> Vec<Cow<'a, 
     requests
 }
 
-#[doc(hidden)]
 impl Connection {
     /// Sets whether a request may hold several statements, of which the server runs none after the
     /// first that fails. Returns false if the server or a proxy refuses the option.

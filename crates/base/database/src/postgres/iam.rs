@@ -13,7 +13,6 @@ impl Host {
 
 impl Login {
     /// Returns the IAM login, if tokens replace the password.
-    #[doc(hidden)]
     pub fn iam(&self) -> Option<&IamLogin> {
         self.hosts.iam.as_deref()
     }
@@ -45,7 +44,6 @@ impl Login {
     ///
     /// # Errors
     /// If no server is suitable, or no token can be signed.
-    #[doc(hidden)]
     pub async fn signed(&self) -> Result<Self, LoginError> {
         if self.iam().is_none() {
             return Ok(self.clone());

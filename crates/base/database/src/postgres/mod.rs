@@ -32,6 +32,3 @@ pub use session::Session;
 pub use tls::{ChannelBindingMode, SslMode, Tls, binding_unavailable, tls_error};
 pub use transport::{Transport, tls_cause};
 pub(crate) use url::resolve;
-
-#[expect(deprecated, reason = "programs written against 0.2.0 use it")]
-pub use crate::url_keys::postgres as url_keys;

@@ -8,10 +8,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use highwater_connector::{ConnectorError, ErrorKind};
-use highwater_net::tls::internal::{certificate_defect, unverified_name};
 use highwater_net::tls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use highwater_net::tls::rustls::{CertificateError, Error, RootCertStore};
-use highwater_net::tls::{self, ClientConfig, Identity, Verification, pem};
+use highwater_net::tls::{
+    self, ClientConfig, Identity, Verification, certificate_defect, pem, unverified_name,
+};
 
 use super::revocation::RevocationVerifier;
 use super::{code, connection};

@@ -12,10 +12,9 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use highwater_connector::{ConnectorError, ErrorKind};
-use highwater_net::tls::TlsConnector;
 pub use highwater_net::tls::cause as tls_cause;
-use highwater_net::tls::internal::certificate_defect;
 use highwater_net::tls::rustls::Error as TlsError;
+use highwater_net::tls::{TlsConnector, certificate_defect};
 use postgres_protocol::message::frontend;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
@@ -180,7 +179,6 @@ impl Transport {
     }
 
     /// Returns the password with which `login` authenticates on this connection.
-    #[doc(hidden)]
     pub fn password<'a>(&'a self, login: &'a Login) -> &'a str {
         self.token.as_deref().unwrap_or(&login.password)
     }

@@ -14,18 +14,14 @@ mod unverified;
 use std::sync::Arc;
 
 pub use client::{Identity, Verification, cause, client_config, rejects_client, system_roots};
+pub use defect::certificate_defect;
 use rustls::crypto::{CryptoProvider, ring};
 pub use server::{ClientCertificates, ServerTls, TlsError, TlsFiles};
 pub use settings::{CONVERT_JAVA_STORE, ClientTls, Password, Pem, PemPlace};
+pub use tokio_rustls::TlsConnector;
+pub use tokio_rustls::client::TlsStream;
 pub use tokio_rustls::rustls::{self, ClientConfig};
-pub use tokio_rustls::{TlsConnector, client::TlsStream};
-
-/// Items for Highwater's other crates. They can change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use super::defect::certificate_defect;
-    pub use super::unverified::unverified_name;
-}
+pub use unverified::unverified_name;
 
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring_provider())

@@ -167,13 +167,11 @@ impl Password {
 
     /// Returns the settings of a login that signs tokens instead of sending this secret. They are
     /// empty for an ordinary password.
-    #[doc(hidden)]
     pub const fn token_settings(&self) -> &BTreeMap<&'static str, String> {
         &self.token_settings
     }
 
     /// Sets the [`Self::token_settings`].
-    #[doc(hidden)]
     pub fn set_token_settings(&mut self, settings: BTreeMap<&'static str, String>) {
         self.token_settings = settings;
     }

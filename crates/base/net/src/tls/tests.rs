@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use highwater_testkit::{Authority, Certificate, KeyType, Oddity, PrivateKey};
 
-use super::internal::certificate_defect;
 use super::p521::P521;
 use super::rustls::crypto::ring;
 use super::rustls::sign::{CertifiedKey, Signer, SigningKey, SingleCertAndKey};
@@ -13,7 +12,7 @@ use super::rustls::{
     CertificateError, ClientConnection, Connection, Error, RootCertStore, ServerConfig,
     ServerConnection, SignatureAlgorithm, SignatureScheme, SupportedProtocolVersion,
 };
-use super::{Verification, client_config};
+use super::{Verification, certificate_defect, client_config};
 
 type Version = &'static SupportedProtocolVersion;
 

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_connector::remedy::Action;
-use highwater_connector::remedy::internal::DISCARDS;
+use highwater_connector::remedy::{Action, DISCARDS};
 use highwater_connector::{
     ConnectorError, ErrorKind, Generation, Hw, LogRecord, SinkContext, TopicPartition,
 };

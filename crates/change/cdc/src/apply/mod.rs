@@ -23,9 +23,4 @@ pub use record::{Descriptions, ROW_ID, has_source_text, is_source_envelope, row_
 pub use row::{Cell, Images, InvalidImage, Members, decode_binary, join_keys, key_text};
 
 pub use crate::types::{ColumnType, SqlType, dialect_of, split_type};
-
-/// Items for Highwater's other crates. They can change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use super::pattern::{EnvelopePatterns, EnvelopeRows};
-}
+pub use pattern::{EnvelopePatterns, EnvelopeRows};

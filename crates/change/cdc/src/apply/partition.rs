@@ -2,8 +2,7 @@
 //! source, and the ends of source transactions.
 
 use bytes::Bytes;
-use highwater_connector::remedy::Action;
-use highwater_connector::remedy::internal::DISCARDS;
+use highwater_connector::remedy::{Action, DISCARDS};
 use highwater_connector::{Begin, ConnectorError, ErrorKind, Hw, LogRecord, TopicPartition};
 
 use super::{Applied, LastRecord};

@@ -170,7 +170,6 @@ impl SnapshotIndex {
     }
 
     /// Returns true if a snapshot of the table has begun that every reader of the trail receives.
-    #[doc(hidden)]
     pub fn has_shared_snapshot(&self, table: &str) -> bool {
         let mut marks = self.marks.get(table).into_iter().flatten();
         marks.any(|mark| matches!(mark.kind, MarkKind::Begin { is_baseline: false }))

@@ -84,7 +84,6 @@ pub trait Baselines: Send + Sync {
     ///
     /// # Errors
     /// When the log cannot be read.
-    #[doc(hidden)]
     async fn has_bypassed_rows(&self, _topic: &str) -> Result<bool, ConnectorError> {
         Ok(false)
     }

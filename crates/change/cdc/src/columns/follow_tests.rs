@@ -157,7 +157,7 @@ fn an_exclusion_ends_only_with_a_proved_drop() {
 
 #[test]
 fn an_optional_column_is_hidden_if_it_is_added_after_a_rename_of_its_table() {
-    let pattern = crate::filter::internal::optional_column("s.t", "pin");
+    let pattern = crate::filter::optional_column("s.t", "pin");
     let mut source = Source::with(EXCLUDE, &pattern);
     assert_eq!(source.observe("s.t", seen("T", "1=id")), "id");
     assert_eq!(source.observe("s.u", seen("T", "1=id")), "id");

@@ -1,7 +1,6 @@
 //! Debezium compatibility that all database sources share: configuration keys, signals, heartbeats,
 //! transaction metadata and notifications.
 
-#[doc(hidden)]
 pub mod destination;
 pub mod driver;
 pub mod keys;
@@ -177,7 +176,6 @@ impl Options {
 ///
 /// # Errors
 /// If the topic's name is invalid.
-#[doc(hidden)]
 pub fn heartbeat_setting(
     config: &Config,
     prefix: &str,

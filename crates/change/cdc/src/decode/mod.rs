@@ -20,10 +20,5 @@ pub use event::{
     key_columns, stated_format,
 };
 pub use image::Image;
+pub use journal::JournalField;
 pub use overlap::Overlap;
-
-/// Items for Highwater's other crates. They can change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use super::journal::JournalField;
-}

@@ -134,7 +134,6 @@ fn remote_sinks() -> MutexGuard<'static, BTreeSet<String>> {
 }
 
 /// Names the sinks that run on other servers, so that no source waits for them.
-#[doc(hidden)]
 pub fn set_remote_sinks(sinks: BTreeSet<String>) {
     *remote_sinks() = sinks;
 }
@@ -205,7 +204,6 @@ pub fn note_progress(sink: &str) {
 
 /// Reports that `sink` reads nothing until it has baselines. Its source sends those only after the
 /// direct copies, and so must not wait for the sink.
-#[doc(hidden)]
 pub fn note_absence(sink: &str) {
     for (_, published) in offers().iter_mut().filter(|(key, _)| key.sink == sink) {
         published.is_absent = true;

@@ -71,7 +71,6 @@ impl Datum<'_> {
 
 impl Mask {
     /// Masks one text, for a source whose masks differ from row to row.
-    #[doc(hidden)]
     pub fn of_text(&self, text: &str) -> Option<String> {
         match apply_mask(self, Datum::Text(text.into())) {
             Datum::Text(text) => Some(text.into_owned()),
@@ -103,7 +102,6 @@ fn apply_mask<'a>(mask: &'a Mask, datum: Datum<'a>) -> Datum<'a> {
 
 impl Format {
     /// Returns true if a text is a value of the column's type.
-    #[doc(hidden)]
     pub fn can_represent(&self, column: &ColumnSchema, text: &str) -> bool {
         self.value(column, Cell::Text(text)).is_ok()
     }

@@ -21,7 +21,6 @@ pub const CATALOG_REPORT: &str = "rule-catalog";
 
 /// The selected tables of a source, as its database defines them now.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct SourceCatalog {
     /// The columns of each table, by its qualified name in records.
     pub tables: BTreeMap<String, Vec<SourceColumn>>,
@@ -37,7 +36,6 @@ pub struct SourceCatalog {
 
 /// A column of a [`SourceCatalog`].
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct SourceColumn {
     /// The column as a table description has it.
     pub described: Column,

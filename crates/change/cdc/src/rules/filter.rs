@@ -16,8 +16,7 @@ use super::condition::{ColumnCondition, Conditions, FilterMatch, RowValues};
 use super::fields::{Fields, MAX_LIST_ITEMS, list, parse_attribute};
 use super::lineage::{Aliases, DescribedTable, Lineage};
 use super::pattern::{fits, is_other_form};
-use crate::decode::internal::JournalField;
-use crate::decode::{ChangeEvent, Image, Operation};
+use crate::decode::{ChangeEvent, Image, JournalField, Operation};
 use crate::schema::SchemaAction;
 
 const OPERATION_TYPES: [&str; 7] =

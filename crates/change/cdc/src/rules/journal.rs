@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use super::lineage::Aliases;
-use crate::decode::ChangeEvent;
-use crate::decode::internal::JournalField;
+use crate::decode::{ChangeEvent, JournalField};
 
 impl JournalField {
     /// Returns a record's aliases. For a journal entry, they let the field's masks match its text.

@@ -21,7 +21,7 @@ use super::followed::FollowedNames;
 use crate::decode::{ChangeEvent, Operation};
 use crate::generated::Inputs;
 use crate::schema::described_types::DescribedTypes;
-use crate::schema::internal::is_excluded;
+use crate::schema::is_excluded;
 
 /// The cache key that is used instead of a table name for tombstone records, because a tombstone
 /// may not name its table.

@@ -11,7 +11,6 @@ mod agreement;
 mod catalog;
 mod comparison;
 mod condition;
-#[doc(hidden)]
 pub mod events;
 pub mod fields;
 pub(crate) mod filter;
@@ -25,7 +24,6 @@ mod review;
 mod reviewed;
 mod row_format;
 mod row_versions;
-#[doc(hidden)]
 pub mod shape;
 mod tested_columns;
 #[cfg(test)]
@@ -41,18 +39,14 @@ pub use late_columns::{LateColumn, LateColumns};
 pub use lineage::{Aliases, DescribedTable, Lineage, TOMBSTONES, version_of};
 pub use masks::{Mask, Masks};
 pub use review::Review;
+pub use reviewed::{EVERY_TABLE, NewNames, ReviewedNames, ReviewedTable, ShapeReview};
 pub use row_format::RowFormat;
 pub use row_versions::RowVersions;
 pub use tested_columns::TestedColumns;
-pub use typed::{ANY_JSON, typed_json_type, typed_value};
+pub use typed::{
+    ANY_JSON, typed_column_json_type, typed_column_value, typed_json_type, typed_value,
+};
 pub use warning::{OLD_VALUES_REPORT, OldValues, Warning, warnings};
-
-/// Items for Highwater's other crates. They can change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use super::reviewed::{EVERY_TABLE, NewNames, ReviewedNames, ReviewedTable, ShapeReview};
-    pub use super::typed::{typed_column_json_type, typed_column_value};
-    pub use super::whole_rows::{
-        LOB_MODE, PartialTables, ReplacingWebhook, catalog_with_omitted_lobs, omits_unchanged_lobs,
-    };
-}
+pub use whole_rows::{
+    LOB_MODE, PartialTables, ReplacingWebhook, catalog_with_omitted_lobs, omits_unchanged_lobs,
+};

@@ -15,7 +15,6 @@ use crate::schema::described_types::DescribedType;
 
 /// The result of checking rules and masks against tables.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Review {
     /// Everything that an operator should know.
     pub warnings: Vec<Warning>,

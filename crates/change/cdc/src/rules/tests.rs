@@ -159,13 +159,13 @@ fn rules_follow_the_stated_type_but_resolve_no_domain() {
     types.add("moment", LogicalType::Timestamp { precision: 0 });
     let table = one_column("moment", "moment", types);
     assert_eq!(comparison_of(&table), ComparisonKind::Timestamp);
-    let typed = internal::typed_column_value(&table, &table.columns[0], r#""2024-02-29 09:30:00""#);
+    let typed = typed_column_value(&table, &table.columns[0], r#""2024-02-29 09:30:00""#);
     assert_eq!(typed.as_deref(), Some(r#""2024-02-29T09:30:00""#));
 
     let mut types = DescribedTypes::new(Dialect::Postgres);
     types.add_domain("document", "jsonb".into());
     let table = one_column("document", "16400:-1", types);
-    assert_eq!(internal::typed_column_value(&table, &table.columns[0], r#""{}""#), None);
+    assert_eq!(typed_column_value(&table, &table.columns[0], r#""{}""#), None);
 }
 
 #[test]

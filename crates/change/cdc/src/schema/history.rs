@@ -147,7 +147,6 @@ impl SchemaHistory {
     }
 
     /// Does what [`Self::resolve_generated`] does, and stores `types` if a version begins.
-    #[doc(hidden)]
     pub fn resolve_typed(
         &mut self,
         table: &str,

@@ -3,7 +3,6 @@
 
 mod declared;
 mod delivered;
-#[doc(hidden)]
 pub mod described_types;
 mod difference;
 mod handover;
@@ -45,11 +44,6 @@ pub const NEED_EVENTS_KEY: &str = "consumers.need.events";
 /// were not delivered as such.
 pub const MERGED_HEADER: &str = "hw.merged";
 
+pub use delivered::{is_excluded, may_be_left_out, may_be_masked};
 pub(crate) use difference::exposed_columns;
-
-/// Items for Highwater's other crates. They can change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use super::delivered::{is_excluded, may_be_left_out, may_be_masked};
-    pub use super::handover::{HANDOVER_KEY, PublishedIds};
-}
+pub use handover::{HANDOVER_KEY, PublishedIds};

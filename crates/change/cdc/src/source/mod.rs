@@ -26,6 +26,7 @@ mod settings;
 mod status;
 
 pub use cleanup::{Cleanup, CleanupRules, TableRead, after_last_row, before_first_row};
+pub use coded_warning::{CodedWarning, warning_code};
 pub use jobs::{
     BaselineOutcome, CapturedTables, Command, Cursor, Ending, Job, Jobs, Outcome, Plan, TableJobs,
     TableReport, baseline_report, check_partial_read, pending_requests, plan_action,
@@ -39,11 +40,5 @@ pub use runtime::{
 };
 pub use settings::{Dialect, SnapshotMode, SourceSettings, name_filter, patch_command};
 pub use status::{Status, Warnings};
-
-/// Items for Highwater's other crates. They can change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use super::coded_warning::{CodedWarning, warning_code};
-}
 
 type Result<T, E = highwater_connector::ConnectorError> = std::result::Result<T, E>;

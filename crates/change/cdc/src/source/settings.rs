@@ -13,7 +13,7 @@ use crate::debezium::Options;
 use crate::encode::ValueModes;
 use crate::filter::NameFilter;
 use crate::route::{TopicRegistry, TopicRule, default_topic, distinct_tables};
-use crate::schema::internal::HANDOVER_KEY;
+use crate::schema::HANDOVER_KEY;
 use crate::settings::{self, ChangeHandling, RECORD_LIMIT, Skipped};
 
 /// The database-specific error codes and SQL validation that the shared source code uses.

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
-use highwater_connector::remedy::Action;
-use highwater_connector::remedy::internal::for_stale_tables;
+use highwater_connector::remedy::{Action, for_stale_tables};
 use highwater_connector::{Fact, StaleTable};
 
 use super::coded_warning::{CodedWarning, warning_code};
@@ -74,20 +73,17 @@ impl Warnings {
     }
 
     /// Does the same as [`Self::raise`], for a warning with a code.
-    #[doc(hidden)]
     pub fn warn(&mut self, kind: &'static str, code: &str, subject: impl Display, text: String) {
         self.put(kind, &subject, [CodedWarning::new(code, [&subject], text)]);
     }
 
     /// Warns of an event whose effect only a person can judge. It counts until it is acknowledged.
-    #[doc(hidden)]
     pub fn ask_for_review(&mut self, kind: &'static str, subject: impl Display, text: String) {
         let warning = CodedWarning::occurrence(warning_code::NEEDS_REVIEW, &subject, text);
         self.put(kind, subject, [warning]);
     }
 
     /// Replaces the warnings identified by `kind` and `key`, and logs those whose text is new.
-    #[doc(hidden)]
     pub fn put(
         &mut self,
         kind: &'static str,
@@ -129,7 +125,6 @@ impl Warnings {
     }
 
     /// Does the same as [`Self::replace`], for warnings with a code and without subjects.
-    #[doc(hidden)]
     pub fn replace_general(
         &mut self,
         kind: &'static str,
@@ -140,7 +135,6 @@ impl Warnings {
     }
 
     /// Replaces all warnings of the category `kind`.
-    #[doc(hidden)]
     pub fn put_all(
         &mut self,
         kind: &'static str,
@@ -179,7 +173,6 @@ impl Warnings {
     }
 
     /// Returns the current warnings with their codes.
-    #[doc(hidden)]
     pub fn coded(&self) -> impl Iterator<Item = CodedWarning> {
         self.current.values().flatten().cloned()
     }
@@ -220,7 +213,6 @@ impl Status {
     }
 
     /// Does the same as [`Self::with_warnings`], for warnings with codes.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_coded_warnings(
         mut self,

@@ -199,23 +199,6 @@ impl Search {
     }
 }
 
-/// Sends to `found` every key of `topic` whose latest record has a value and is older than the
-/// snapshot that `began` at this position.
-///
-/// The topic must contain only one table's records, and must not be written to during the search.
-#[deprecated(since = "0.4.0", note = "use `Search`, which ignores the records of other tables")]
-pub async fn find(
-    store: Arc<dyn TaskStore>,
-    topic: Arc<str>,
-    began: (String, Generation),
-    found: mpsc::Sender<Vanished>,
-) {
-    let (position, generation) = began;
-    Search { topic, names: None, server: None, pdb: None, is_shared: false, position, generation }
-        .run(store, found)
-        .await;
-}
-
 /// Strips the embedded schema or schema registry header from an encoded key or value.
 ///
 /// Keys are compared in this form, because a consumer treats keys that differ only in schema as

@@ -24,7 +24,6 @@ open_enum! {
 /// A pipeline's cut-over, as the command has last reported it.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct CutoverState {
     /// Its progress.
     pub stage: CutoverStage,
@@ -57,7 +56,6 @@ pub struct CutoverState {
 /// The hand-over of a copy to applications, after which its source stays the live database.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Promotion {
     /// The name of the destination.
     pub destination: String,
@@ -70,7 +68,6 @@ pub struct Promotion {
 /// A sink that selects something which the new database cannot supply.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct StayingDestination {
     /// The name of its connector.
     pub name: String,

@@ -17,7 +17,6 @@ open_enum! {
 
 /// Something that happened to a pipeline, and needs no action. It quotes no row.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct PipelineEvent {
     /// Its time, in RFC 3339.
     pub at: String,

@@ -8,7 +8,6 @@ macro_rules! open_enum {
     ) => {
         $(#[doc = $doc])+
         #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, schemars::JsonSchema)]
-        #[non_exhaustive]
         pub enum $name {
             /// A value that this release does not know. It sorts first, as the worst state.
             #[schemars(skip)]

@@ -6,7 +6,6 @@ use serde_json::Value;
 
 /// A response that is both examined and passed on.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Received<T> {
     /// The members that this release knows.
     pub body: T,

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use highwater_api::edits::EditPlan;
 use highwater_cdc::debezium::keys::RESTRICTED;
-use highwater_pipeline_traits::internal::PluginKey;
+use highwater_pipeline_traits::PluginKey;
 use highwater_pipeline_traits::text::{is_hidden, segment};
 use highwater_worker::reason_to_ignore;
 use serde_json::{Map, Value, json};

@@ -2,7 +2,6 @@
 
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse as _, Redirect};
-use highwater_api::build;
 use highwater_api::lifecycle::{DeleteRequest, PipelinePlan, PlanState, RecoverRequest, Steered};
 
 use super::{PLAN_CHANGED, address, path, plan_data};
@@ -26,7 +25,8 @@ fn approved_hash(visit: &Visit) -> Option<String> {
 pub(super) async fn delete(visit: Visit) -> Page {
     let is_name_confirmed = visit.field("confirm").trim() == visit.param("name");
     let approve = if is_name_confirmed { approved_hash(&visit) } else { None };
-    let request = build!(DeleteRequest { approve, force: !visit.field("force").is_empty() });
+    let request =
+        DeleteRequest { approve, force: !visit.field("force").is_empty(), ..Default::default() };
     let plan: PipelinePlan = visit.post(&path(&visit, "delete"), &request).await?;
 
     let (status, notice) = if plan.state != PlanState::Planned || approved_hash(&visit).is_none() {
@@ -41,7 +41,8 @@ pub(super) async fn delete(visit: Visit) -> Page {
 
 /// Shows the plan of a recovery. Begins it if the form has the plan's hash.
 pub(super) async fn recover(visit: Visit) -> Page {
-    let request = build!(RecoverRequest { approve: approved_hash(&visit), retry: true });
+    let request =
+        RecoverRequest { approve: approved_hash(&visit), retry: true, ..Default::default() };
     let plan: PipelinePlan = visit.post(&path(&visit, "recover"), &request).await?;
     if plan.state == PlanState::Applied {
         return Ok(Redirect::to(&address(&visit, "")).into_response());

@@ -9,7 +9,7 @@ use highwater_api::lifecycle::{Phase, PipelineStatus};
 use highwater_api::overview::{Concern, ConcernKind};
 use highwater_api::remedy::{RemedyStep, RemedyStepKind};
 use highwater_api::warnings::{WarningDetails, is_repairable};
-use highwater_cdc::source::internal::warning_code::{COPY_INCOMPLETE, ROWS_KEPT, TABLE_STOPPED};
+use highwater_cdc::source::warning_code::{COPY_INCOMPLETE, ROWS_KEPT, TABLE_STOPPED};
 use serde::Serialize;
 
 use crate::repair::is_placeholder;
@@ -170,7 +170,6 @@ fn step_action(status: &PipelineStatus, step: &RemedyStep) -> Option<CardAction>
 
 #[cfg(test)]
 mod tests {
-    use highwater_api::build;
     use highwater_api::lifecycle::PartStatus;
     use serde_json::{Value, json};
 
@@ -178,16 +177,22 @@ mod tests {
 
     /// Returns the buttons of each card, for warnings of the copy `shop-db`.
     fn buttons_of(warnings: &Value) -> Vec<Vec<Button>> {
-        let concern = build!(Concern {
+        let concern = Concern {
             part: Some("shop-db".to_owned()),
             warnings: serde_json::from_value(warnings.clone()).unwrap(),
-        });
-        let status = build!(PipelineStatus {
+            ..Default::default()
+        };
+        let status = PipelineStatus {
             name: "shop".to_owned(),
-            source: Some(build!(PartStatus { part: "shop".to_owned() })),
-            destinations: vec![build!(PartStatus { part: "shop-db".into(), kind: "copy".into() })],
+            source: Some(PartStatus { part: "shop".to_owned(), ..Default::default() }),
+            destinations: vec![PartStatus {
+                part: "shop-db".into(),
+                kind: "copy".into(),
+                ..Default::default()
+            }],
             concerns: vec![concern],
-        });
+            ..Default::default()
+        };
         of_status(&status).into_iter().map(|card| card.buttons).collect()
     }
 

@@ -190,30 +190,32 @@ impl CopyPaces {
 
 #[cfg(test)]
 mod tests {
-    use highwater_api::build;
     use highwater_api::target::TargetTable;
 
     use super::*;
 
     fn table(name: &str, read: Option<&str>) -> TableActivity {
-        build!(TableActivity {
+        TableActivity {
             table: name.into(),
             rows_estimate: Some("1000".into()),
-            rows_read: read.map(Into::into)
-        })
+            rows_read: read.map(Into::into),
+            ..Default::default()
+        }
     }
 
     #[test]
     fn only_confirmed_rows_of_selected_tables_are_done() {
         let tables = [table("a", None), table("b", Some("700")), table("c", Some("0"))];
-        let copy = |name: &str, state| build!(TargetTable { table: name.into(), state });
-        let mut feed = build!(TargetFeed {
+        let copy =
+            |name: &str, state| TargetTable { table: name.into(), state, ..Default::default() };
+        let mut feed = TargetFeed {
             tables: vec![
                 copy("a", TableState::Following),
                 copy("b", TableState::Copying),
-                copy("c", TableState::LeftOut)
-            ]
-        });
+                copy("c", TableState::LeftOut),
+            ],
+            ..Default::default()
+        };
         feed.tables[1].rows_unconfirmed = Some("200".into());
         let percent = |feed: &_| Some(CopyProgress::of_copy(&tables, feed, Some("600"))?.percent);
         assert_eq!(percent(&feed), Some(92));
@@ -228,7 +230,7 @@ mod tests {
     #[test]
     fn many_small_tables_outweigh_a_finished_large_one() {
         let mut tables = vec![table("small", Some("0")); 999];
-        tables.push(build!(TableActivity { rows_estimate: Some("2000000".into()) }));
+        tables.push(TableActivity { rows_estimate: Some("2000000".into()), ..Default::default() });
         assert_eq!(CopyProgress::of_source(&tables).unwrap().percent, 25);
     }
 
@@ -245,7 +247,11 @@ mod tests {
             (40, "600", false, Some(20)),
             (50, "5000", false, None),
         ] {
-            let source = build!(ConnectorOverview { state: ConnectorHealth::Snapshot, at_rest });
+            let source = ConnectorOverview {
+                state: ConnectorHealth::Snapshot,
+                at_rest,
+                ..Default::default()
+            };
             let progress = CopyProgress::of_source(&[table("a", Some(read))]).unwrap();
             let timed =
                 paces.timed(progress, &source, &source, began + Duration::from_secs(second));

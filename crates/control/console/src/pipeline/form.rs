@@ -2,11 +2,10 @@
 //!
 //! Only a box that differs from what the page showed enters the request.
 
-use highwater_api::build;
 use highwater_api::pipeline_edits::{
     EditRequest, NewDestination, SelectableTables, SelectionEdit, ShapeEdit,
 };
-use highwater_pipeline::internal::parse_rules;
+use highwater_pipeline::parse_rules;
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::kind::Form;
 use serde_json::{Map, Value};
@@ -78,10 +77,11 @@ pub(super) fn selection(
     listed: &SelectableTables,
 ) -> Result<EditRequest, CommandError> {
     let name = text(fields, "destination");
-    Ok(build!(EditRequest {
+    Ok(EditRequest {
         select: difference(listed, fields, name)?,
-        shape: changed_rules(listed, fields, name)?
-    }))
+        shape: changed_rules(listed, fields, name)?,
+        ..Default::default()
+    })
 }
 
 /// Returns true if the visitor has asked for rows instead of the plan.
@@ -106,11 +106,11 @@ fn changed_rules(
     }
 
     let destination = Some(name.to_owned()).filter(|name| !name.is_empty());
-    Ok(Some(build!(ShapeEdit { destination, rules, mask_key })))
+    Ok(Some(ShapeEdit { destination, rules, mask_key }))
 }
 
 pub(super) fn removal(fields: &Fields) -> EditRequest {
-    build!(EditRequest { remove: Some(text(fields, "destination").to_owned()) })
+    EditRequest { remove: Some(text(fields, "destination").to_owned()), ..Default::default() }
 }
 
 pub(super) fn addition(
@@ -131,20 +131,21 @@ pub(super) fn addition(
 
     let secret = Some(form_field("secret")).filter(|secret| !secret.is_empty());
     let is_webhook = !form.modes.is_empty();
-    let new = build!(NewDestination {
+    let new = NewDestination {
         name: name.to_owned(),
         url: form.url.is_some().then_some(url),
         password: secret.clone().filter(|_| !is_webhook),
         secret: secret.filter(|_| is_webhook),
         mode: Some(text(fields, "mode").to_owned()).filter(|mode| is_webhook && !mode.is_empty()),
         overwrite: form.accepts_overwrite() && fields.contains_key(&form.overwrite_input()),
-        events: text(fields, "events").replace("\r\n", "\n")
-    });
-    Ok(build!(EditRequest {
+        events: text(fields, "events").replace("\r\n", "\n"),
+    };
+    Ok(EditRequest {
         add: Some(new),
         select: difference(listed, fields, name)?,
-        shape: changed_rules(listed, fields, name)?
-    }))
+        shape: changed_rules(listed, fields, name)?,
+        ..Default::default()
+    })
 }
 
 #[cfg(test)]
@@ -166,10 +167,11 @@ mod tests {
         };
         assert_eq!(edit(&["t0", "c0-2", "t1", "c1-2"]), Some(None));
         assert_eq!(edit(&[]), None);
-        let expected = build!(SelectionEdit {
+        let expected = SelectionEdit {
             remove_tables: vec!["b".to_owned()],
-            remove_columns: vec![["a".to_owned(), "note".to_owned()]]
-        });
+            remove_columns: vec![["a".to_owned(), "note".to_owned()]],
+            ..Default::default()
+        };
         assert_eq!(edit(&["t0", "c1-1"]), Some(Some(expected)));
     }
 }

@@ -5,7 +5,6 @@
 
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse as _, Redirect};
-use highwater_api::build;
 use highwater_api::lifecycle::PipelineStatus;
 use highwater_api::snapshots::SnapshotRequest;
 use highwater_api::warnings::AcknowledgeRequest;
@@ -54,7 +53,7 @@ async fn perform(visit: &Visit, action: &CardAction) -> Result<&'static str, Fai
             visit.call(Method::PUT, &route, None).await.and(Ok("resume"))
         }
         CardAction::Snapshot { tables } => {
-            let request = build!(SnapshotRequest { tables: tables.clone() });
+            let request = SnapshotRequest { tables: tables.clone(), ..Default::default() };
             let route = own_path(visit.param("name"), "/snapshots");
             visit.post::<Value>(&route, request).await.and(Ok("snapshot"))
         }
@@ -79,12 +78,12 @@ async fn post_acknowledgement(
     action: &CardAction,
     WarningKey { part, code, subjects }: &WarningKey,
 ) -> Result<Value, Failure> {
-    let request = build!(AcknowledgeRequest {
+    let request = AcknowledgeRequest {
         code: code.clone(),
         subjects: subjects.clone(),
         destination: (part != visit.param("name")).then(|| part.clone()),
         withdraw: matches!(action, CardAction::Withdraw(_)),
         repaired: matches!(action, CardAction::Repaired(_)),
-    });
+    };
     visit.post(&path(visit, "acknowledge"), request).await
 }

@@ -2,7 +2,6 @@
 
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse as _, Redirect};
-use highwater_api::build;
 use highwater_api::lifecycle::{PartStatus, PipelineStatus};
 use highwater_api::overview::{ConnectorHealth, ConnectorOverview};
 use highwater_api::repair::{RebuildRequest, RebuildStatus, RepairPlan, RepairRequest};
@@ -57,7 +56,7 @@ pub(super) async fn act(visit: Visit) -> Page {
         }
         "repair" => {
             let comparison = visit.field("comparison").to_owned();
-            visit.post(&route("/repair"), build!(RepairRequest { comparison })).await?
+            visit.post(&route("/repair"), RepairRequest { comparison }).await?
         }
         "rebuild" => rebuild(&visit, &route("/rebuild")).await?,
         _ => return Err(visit.not_found()),
@@ -69,7 +68,7 @@ pub(super) async fn act(visit: Visit) -> Page {
 fn comparison_request(status: &PipelineStatus, copy: &PartStatus) -> VerifyRequest {
     let mut parts = status.source.iter().chain([copy]);
     let as_is = parts.any(|part| part.state == ConnectorHealth::Failed.as_str());
-    build!(VerifyRequest { as_is, recheck_seconds: as_is.then_some(0) })
+    VerifyRequest { as_is, recheck_seconds: as_is.then_some(0) }
 }
 
 async fn rebuild(visit: &Visit, route: &str) -> Result<Value, Failure> {
@@ -84,7 +83,7 @@ async fn rebuild(visit: &Visit, route: &str) -> Result<Value, Failure> {
         // The source may have been restored, which the consent does not cover (rule R13).
         "the source has failed, so no table can be rebuilt"
     } else {
-        return visit.post(route, build!(RebuildRequest { tables: vec![table] })).await;
+        return visit.post(route, RebuildRequest { tables: vec![table] }).await;
     };
     let remedy = "read the pipeline's current condition";
     Err(visit.fail(StatusCode::CONFLICT, "CONSOLE_REMEDY_STALE", what, remedy))

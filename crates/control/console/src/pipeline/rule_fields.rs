@@ -8,7 +8,7 @@
 use highwater_api::pipeline_edits::SelectableTables;
 use highwater_cdc::rules::shape::{MaskSpec, ShapeSpec};
 use highwater_connector::{name_part, name_parts};
-use highwater_pipeline::internal::{may_be_same_table, parse_rules, print_rules};
+use highwater_pipeline::{may_be_same_table, parse_rules, print_rules};
 use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::text::is_hidden;
 use serde::Serialize;

@@ -4,7 +4,6 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use highwater_api::audit::{AuditOverview, AuditState, TableAudit};
-use highwater_api::build;
 use highwater_api::target::{TableState, TargetFeed, TargetTable};
 use highwater_api::topics::TableActivity;
 use serde::Serialize;
@@ -23,11 +22,16 @@ pub(super) fn add_uncopied(feed: &mut TargetFeed, audit: &AuditOverview) {
     for found in unchecked.take(audit.uncopied) {
         if feed.tables.iter().all(|it| it.table != found.table) {
             let what = Some(found.what.clone());
-            feed.tables.push(build!(TargetTable {
+            feed.tables.push(TargetTable {
                 table: found.table.clone(),
                 state: TableState::LeftOut,
-                audit: Some(build!(TableAudit { state: AuditState::Unchecked, what })),
-            }));
+                audit: Some(TableAudit {
+                    state: AuditState::Unchecked,
+                    what,
+                    ..Default::default()
+                }),
+                ..Default::default()
+            });
         }
     }
 }
@@ -135,12 +139,15 @@ mod tests {
 
     #[test]
     fn all_tables_are_sorted_and_filtered_before_a_page_is_chosen() {
-        let table = |at: u32| {
-            build!(TableActivity { table: format!("t{at:03}"), inserts: Some(at.to_string()) })
+        let table = |at: u32| TableActivity {
+            table: format!("t{at:03}"),
+            inserts: Some(at.to_string()),
+            ..Default::default()
         };
         let source: Vec<_> = (0..1_000).map(table).collect();
-        let stale = build!(TargetTable { table: "t777".into(), state: TableState::Stale });
-        let feed = build!(TargetFeed { tables: vec![stale] });
+        let stale =
+            TargetTable { table: "t777".into(), state: TableState::Stale, ..Default::default() };
+        let feed = TargetFeed { tables: vec![stale], ..Default::default() };
         let first = |filter, order, page| {
             let shown = TablePage::of(&source, &[&feed], &TableChoice { filter, order, page });
             shown.rows.first().map(|row| row.name.to_owned()).unwrap_or_default()

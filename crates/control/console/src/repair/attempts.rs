@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 
 use axum::http::{Method, StatusCode};
 use highwater_access::{Operation, Resource};
+use highwater_api::ConnectorStatus;
 use highwater_api::delivery::Attempts;
-use highwater_api::internal::ConnectorStatus;
 use serde_json::{Value, json};
 
 use crate::connector::{ConnectorHeading, connect, highwater_path};

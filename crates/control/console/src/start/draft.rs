@@ -206,9 +206,11 @@ impl Draft {
     /// Returns the body for the route that checks the source. The first step checks the whole
     /// database under a free name, because it has no field that could correct a choice.
     pub(super) fn source_request(&self) -> PipelineRequest {
-        let mut request = PipelineRequest::default();
-        request.source = self.url(SOURCE).to_owned();
-        request.password = self.secret(SOURCE).to_owned();
+        let mut request = PipelineRequest {
+            source: self.url(SOURCE).to_owned(),
+            password: self.secret(SOURCE).to_owned(),
+            ..Default::default()
+        };
         if self.step != Step::Source {
             request.name = self.name.clone();
             request.tables = self.tables.clone().unwrap_or_default();
@@ -311,7 +313,6 @@ fn unmasked(typed: &str, earlier: &str, has_new_password: bool) -> String {
 
 #[cfg(test)]
 mod tests {
-    use highwater_api::build;
 
     use super::*;
 
@@ -341,11 +342,13 @@ mod tests {
     #[test]
     fn only_the_unticked_columns_of_ticked_tables_are_excluded() {
         let table = |name: &str| {
-            let column = |own: &str| {
-                build!(OfferedColumn { argument: format!("{name}.{own}"), is_key: own == "id" })
+            let column = |own: &str| OfferedColumn {
+                argument: format!("{name}.{own}"),
+                is_key: own == "id",
+                ..Default::default()
             };
             let columns = vec![column("id"), column("a"), column("b")];
-            build!(OfferedTable { argument: name.to_owned(), columns })
+            OfferedTable { argument: name.to_owned(), columns, ..Default::default() }
         };
         let mut inspection = Outcome::default();
         inspection.answer.tables = Some(Some(vec![table("s"), table("t")]));

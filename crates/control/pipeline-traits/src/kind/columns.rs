@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_connector::Dialect;
 use highwater_connector::definitions::{Definitions, Delivery, Detail};
-use highwater_verify::internal::{ColumnQuery, ColumnRow};
-use highwater_verify::{Database, Listed, TableName};
+use highwater_verify::{ColumnQuery, ColumnRow, Database, Listed, TableName};
 
 use super::Draft;
 use crate::error::CommandError;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
 use highwater_api::snapshots::SnapshotCause;
-use highwater_connector::remedy::internal::DISCARDS;
+use highwater_connector::remedy::DISCARDS;
 use highwater_verify::Database;
 use http::Method;
 use serde_json::Value;
@@ -12,8 +12,7 @@ use serde_json::Value;
 use crate::connector::{Connectors, has_snapshot_rows, is_history};
 use crate::error::{CommandError, Exit};
 use crate::refill::{kept_rows_error, request_automatic_snapshots};
-use crate::selection::internal::with_present_names;
-use crate::selection::{Narrowing, qualified, selected};
+use crate::selection::{Narrowing, qualified, selected, with_present_names};
 use crate::server::status::{task_fact, tasks};
 use crate::server::tables::described_tables;
 use crate::server::{Server, path};
@@ -23,7 +22,6 @@ const UNFILLED: &str = "lacks rows or values that are newly selected";
 
 /// The result of checking whether the target database has caught up.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum TargetState {
     /// The target has every table and change.
     Complete,
@@ -60,7 +58,6 @@ pub fn incomplete(what: &str, remedy: String) -> CommandError {
 
 /// The reason why a copy needs a snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Defect {
     /// The table is gone.
     Missing,

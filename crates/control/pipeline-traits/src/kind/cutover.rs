@@ -32,7 +32,6 @@ pub fn refused(what: &str, remedy: impl Into<Remedy>) -> CommandError {
 /// The phases of a cut-over, in their order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Phase {
     /// The target database has been verified, and the sink is being stopped. If the source database
     /// changes in this phase, the sink is resumed.
@@ -55,7 +54,6 @@ pub enum Phase {
 
 /// The stored state of one pipeline's cut-over.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Marker {
     /// The last phase that was reached.
     pub phase: Phase,
@@ -134,7 +132,6 @@ impl Marker {
 
 /// A definition that the target did not accept.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Rejected {
     /// Its kind and name.
     pub name: String,

@@ -34,7 +34,6 @@ pub fn literal_setting(settings: &Settings, key: &str) -> Option<String> {
 }
 
 /// The facts from which one sink names the tables of one source.
-#[non_exhaustive]
 pub struct Naming<'a> {
     /// The canonical name of the sink's class.
     pub class: &'a str,

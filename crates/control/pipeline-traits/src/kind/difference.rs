@@ -10,7 +10,6 @@ use crate::text::{indented, printable, shell_word};
 /// The effect of a [`Difference`] on a cut-over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Impact {
     /// The cut-over removes the difference.
     Pending,
@@ -22,7 +21,6 @@ pub enum Impact {
 
 /// A definition, a privilege or a setting that differs between the source and the target.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct Difference {
     /// The object's kind and name, such as `view public.totals`, as `--accept` takes them.
     pub name: String,

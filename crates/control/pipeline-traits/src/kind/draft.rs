@@ -13,8 +13,7 @@ use crate::error::{CommandError, Exit};
 use crate::operator::Operator;
 use crate::remedy;
 use crate::remedy::{Choice, RENAME, RETRY, Remedy};
-use crate::selection::internal::{selectable_tables, with_present_names};
-use crate::selection::{Narrowing, selected};
+use crate::selection::{Narrowing, selectable_tables, selected, with_present_names};
 use crate::server::findings::prerequisites_of;
 use crate::server::{Server, configs};
 use crate::text::printable;
@@ -37,7 +36,6 @@ pub fn name_taken(what: String, alternative: &str) -> CommandError {
 
 /// The operator's choices for the target of a replication.
 #[derive(Clone, Default)]
-#[non_exhaustive]
 pub struct ReplicateOptions {
     /// Further settings of the sink.
     pub sink_settings: Map<String, Value>,
@@ -73,7 +71,6 @@ pub struct ReplicateOptions {
 
 /// Everything that is known about a replication so far.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct Draft {
     /// The operator's choices.
     pub options: ReplicateOptions,

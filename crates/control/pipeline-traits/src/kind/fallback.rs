@@ -11,7 +11,6 @@ use crate::error::CommandError;
 /// The evidence that a cut-over without its source has about the target's rows.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct LostSource {
     /// The commit time of the last applied change, in microseconds since the Unix epoch.
     pub last_commit_us: Option<i64>,

@@ -6,7 +6,6 @@ use crate::documents::DOCUMENTS;
 
 /// An input of a form.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Field {
     /// The label.
     pub label: &'static str,
@@ -23,7 +22,6 @@ impl Field {
 
 /// The choice of one kind of destination, and its inputs.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Form {
     /// The `type` of a request's destination.
     pub name: &'static str,

@@ -17,7 +17,6 @@ use crate::host::Permission;
 use crate::operator::Operator;
 
 /// A target whose URL stands for a few settings of its sink.
-#[non_exhaustive]
 pub struct Location<R> {
     url: String,
     class: &'static str,

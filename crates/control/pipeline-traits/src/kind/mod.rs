@@ -40,6 +40,14 @@ use crate::login::Login;
 use crate::operator::Operator;
 
 pub use crate::choice::SchemaLevel;
+pub use crate::documents::{
+    DOCUMENTS, DocumentOutline, OutlineMember, member_key, names_table, referenced_columns,
+    root_key,
+};
+pub use audit_keys::AUDIT_KEYS;
+pub use columns::{
+    CatalogColumn, CatalogColumns, ReceivedTable, ReceivedTables, copied_tables, read_columns,
+};
 pub use copies::{Defect, Inventory, Refill, TargetCheck, TargetState, incomplete};
 pub use cutover::{CUTOVER_REFUSED, CutoverLog, CutoverTarget, Marker, Phase, Rejected, refused};
 pub use definitions::DefinitionReader;
@@ -52,31 +60,17 @@ pub use highwater_api::pipelines::DestinationRequest;
 pub use highwater_api::target::Place;
 pub use location::Location;
 pub use needs::Needs;
-pub use registry::Kinds;
+pub use promotion::{PromotionSource, PromotionTarget};
+pub use registry::{Kinds, feature_error, require_class, set_missing_features};
 pub use rehearsal::{Rehearsal, RehearsalTarget, Unconfirmed};
 pub use relocation::Relocation;
 pub use reversal::{Reversal, ReversalTarget};
+pub use setting_changes::{SettingChanges, refuse_or_warn};
 pub use stored::SinkUrl;
 pub use target::{SinkMatch, Target};
 pub use verifier::{
     Comparison, INCOMPLETE, SourceRows, SourceTables, Verifier, VerifyOptions, recheck_for,
 };
-
-/// Items for Highwater's own kinds. They can change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use super::audit_keys::AUDIT_KEYS;
-    pub use super::columns::{
-        CatalogColumn, CatalogColumns, ReceivedTable, ReceivedTables, copied_tables, read_columns,
-    };
-    pub use super::promotion::{PromotionSource, PromotionTarget};
-    pub use super::registry::{feature_error, require_class, set_missing_features};
-    pub use super::setting_changes::{SettingChanges, refuse_or_warn};
-    pub use crate::documents::{
-        DOCUMENTS, DocumentOutline, OutlineMember, member_key, names_table, referenced_columns,
-        root_key,
-    };
-}
 
 /// A kind of destination. Only its `async` methods contact it.
 #[async_trait(?Send)]
@@ -108,14 +102,13 @@ pub trait TargetKind: Send + Sync {
 
     /// Returns the steps that promote the copy at `url`. `timeout` limits each statement. This method can
     /// change in any release.
-    #[doc(hidden)]
     fn promotion<'a>(
         &self,
         _url: &str,
-        _source: internal::PromotionSource,
+        _source: PromotionSource,
         _log: &'a CutoverLog<'a>,
         _timeout: Duration,
-    ) -> Result<Box<dyn internal::PromotionTarget + 'a>, CommandError> {
+    ) -> Result<Box<dyn PromotionTarget + 'a>, CommandError> {
         Err(refused("this kind of destination cannot be promoted", "name a database copy"))
     }
 

@@ -8,7 +8,6 @@ use super::{Settings, setting};
 /// The needs of one destination with its settings. The planner derives the source's settings from
 /// the needs of all destinations. The default needs nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Needs {
     /// Whether an update must also have the values that it leaves alone.
     pub unchanged_values: bool,

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use highwater_connector::internal::{FEATURE_MISSING, MissingClass, MissingFeature};
-use highwater_connector::{SourceConnector, UrlForm};
+use highwater_connector::{
+    FEATURE_MISSING, MissingClass, MissingFeature, SourceConnector, UrlForm,
+};
 use highwater_database::{DatabaseUrl, url_scheme};
 use highwater_verify::Engine;
 

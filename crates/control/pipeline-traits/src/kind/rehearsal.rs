@@ -11,7 +11,6 @@ use crate::error::CommandError;
 
 /// The proof that a target's rows were equal, apart from those that have changed since.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Rehearsal {
     /// The offset of the trail's first record whose effect may not have been compared.
     pub offset: u64,
@@ -27,7 +26,6 @@ pub struct Rehearsal {
 
 /// The rows of a table that a comparison has not found equal.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Unconfirmed {
     /// The table's schema in the source.
     pub schema: String,

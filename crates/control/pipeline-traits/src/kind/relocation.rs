@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 
 /// The source connectors that a cut-over points at its target. Their settings show the progress.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Relocation {
     /// The connectors' names.
     pub sources: Vec<String>,

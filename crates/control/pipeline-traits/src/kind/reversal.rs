@@ -11,7 +11,6 @@ use crate::error::CommandError;
 /// The pipeline from the new database back to the old one. It is stored before the forward pipeline
 /// is removed, and has no secrets.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Reversal {
     /// The name of its source connector.
     pub name: String,

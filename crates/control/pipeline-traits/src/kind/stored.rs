@@ -4,7 +4,6 @@ use super::SchemaLevel;
 
 /// The URL that stands for some of a stored sink's settings.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct SinkUrl {
     /// The URL. It holds no secret.
     pub url: String,

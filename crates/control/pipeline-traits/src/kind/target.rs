@@ -18,7 +18,6 @@ use crate::server::Server;
 
 /// The evidence that a sink writes to a target.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum SinkMatch {
     /// The sink writes elsewhere.
     No,

@@ -21,7 +21,6 @@ pub const INCOMPLETE: &str = "VERIFY_INCOMPLETE";
 
 /// The operator's choices for a comparison.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct VerifyOptions {
     /// The source's tables, as for `--tables`. Empty means all.
     pub tables: Vec<String>,
@@ -34,7 +33,6 @@ pub struct VerifyOptions {
 }
 
 /// The source's side of a comparison.
-#[non_exhaustive]
 pub struct SourceTables<'a> {
     /// A session on the source.
     pub database: Database,
@@ -81,7 +79,6 @@ impl<'a> SourceTables<'a> {
 }
 
 /// The source's side of a comparison, if its connector reads the rows.
-#[non_exhaustive]
 pub struct SourceRows<'a> {
     /// A session on the source.
     pub source: RowSource,
@@ -132,7 +129,6 @@ pub fn recheck_for(interval: Duration) -> Duration {
 
 /// The result of a comparison.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct Comparison {
     /// The result for each table.
     pub reports: Vec<TableReport>,

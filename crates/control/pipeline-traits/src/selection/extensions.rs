@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use highwater_database::internal::Service;
+use highwater_database::Service;
 use highwater_verify::{Database, Engine, Listed, TableName};
 use serde_json::Value;
 

@@ -14,17 +14,11 @@ use serde_json::Value;
 
 use crate::error::CommandError;
 
-pub use narrowing::{Narrowing, narrow_comparison};
-
-/// Items for Highwater's other crates. They can change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use super::extensions::{
-        EXTENSION_TABLES, extension_tables, omitted_extension_tables, selectable_tables,
-    };
-    pub use super::narrowing::{versions, versions_of_existing};
-    pub use super::renames::{described_renames, with_present_names};
-}
+pub use extensions::{
+    EXTENSION_TABLES, extension_tables, omitted_extension_tables, selectable_tables,
+};
+pub use narrowing::{Narrowing, narrow_comparison, versions, versions_of_existing};
+pub use renames::{described_renames, with_present_names};
 
 /// Returns a source connector's include and exclude lists for a kind of name, such as `table`.
 pub fn name_filter(config: &Value, kind: &str) -> Result<NameFilter, CommandError> {

@@ -3,12 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use highwater_cdc::internal::WithheldPart;
+use highwater_cdc::WithheldPart;
 use highwater_cdc::rules::shape::{self, ShapeError, ShapeSpec, TableShape};
 use highwater_connector::{Config, Problem, TableDescription, name_parts};
 use highwater_sink_task::selection::{KEYS, Selection, Selector};
-use highwater_verify::internal::{CopyShapes, ShapeLookup};
-use highwater_verify::{CopyOptions, Listed, TableName, TargetNames};
+use highwater_verify::{CopyOptions, CopyShapes, Listed, ShapeLookup, TableName, TargetNames};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -132,7 +131,6 @@ impl Narrowing {
     }
 
     /// Returns the tables and columns that the sink does not receive, in every version.
-    #[doc(hidden)]
     pub fn withheld(&self) -> BTreeSet<WithheldPart> {
         self.0.withheld()
     }
@@ -178,8 +176,8 @@ impl Narrowing {
 }
 
 /// The shaping rules, for Highwater's other crates. These methods can change in any release.
-#[doc(hidden)]
 impl Narrowing {
+    /// Returns the destination's selection of tables and columns.
     pub fn selection(&self) -> &Selection {
         self.0.selection()
     }

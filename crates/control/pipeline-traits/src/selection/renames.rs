@@ -1,7 +1,7 @@
 //! Finds the present names of a source's renamed tables.
 
-use highwater_cdc::internal::{ListedTables, TableRenames};
 use highwater_cdc::schema::SchemaHistory;
+use highwater_cdc::{ListedTables, TableRenames};
 use highwater_connector::Config;
 use highwater_sink_task::selection::INCLUDED_TABLES;
 use serde_json::Value;

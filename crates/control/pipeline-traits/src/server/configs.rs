@@ -1,6 +1,6 @@
 //! Checks and changes a connector's configuration.
 
-use highwater_api::internal::ConnectorState;
+use highwater_api::ConnectorState;
 use http::Method;
 use serde_json::{Map, Value, json};
 
@@ -74,7 +74,6 @@ pub async fn check(
 ///
 /// # Errors
 /// If the request fails.
-#[doc(hidden)]
 pub async fn is_stored(api: &dyn Server, properties: &Value) -> Result<bool, CommandError> {
     let class = segment(properties["connector.class"].as_str().unwrap_or_default());
     let path = format!("/connector-plugins/{class}/config/validate?compare=true");

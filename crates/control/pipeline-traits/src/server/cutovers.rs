@@ -1,6 +1,5 @@
 //! The server's record of cut-overs, which protects a target whose own markers were dropped.
 
-use highwater_api::build;
 use highwater_api::lifecycle::{CutoverList, RecordedCutover};
 use http::Method;
 use serde_json::json;
@@ -16,7 +15,7 @@ pub async fn record_cutover(
     sink: &str,
     target: &str,
 ) -> Result<(), CommandError> {
-    let cutover = build!(RecordedCutover { sink: sink.to_owned(), target: target.to_owned() });
+    let cutover = RecordedCutover { sink: sink.to_owned(), target: target.to_owned() };
     api.call(Method::POST, CUTOVERS, Some(&json!(cutover))).await.map(drop)
 }
 

@@ -1,6 +1,6 @@
 //! Reads a connector's status. No I/O.
 
-use highwater_api::internal::ConnectorState;
+use highwater_api::ConnectorState;
 use highwater_connector::remedy::{Subcommand, before_restart, followed_by};
 use serde::Deserialize;
 use serde_json::Value;

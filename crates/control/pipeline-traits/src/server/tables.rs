@@ -1,6 +1,5 @@
 //! Lists a source connector's tables, and requests their snapshots.
 
-use highwater_api::build;
 use highwater_api::snapshots::SnapshotRequest;
 use highwater_api::topics::SourceTables;
 use http::Method;
@@ -38,7 +37,7 @@ pub(crate) async fn request_at(
     tables: &[String],
 ) -> Result<(), CommandError> {
     let request = async |tables: &[String]| {
-        let body = build!(SnapshotRequest { tables: tables.to_vec() });
+        let body = SnapshotRequest { tables: tables.to_vec(), ..Default::default() };
         api.call(Method::POST, path, Some(&json!(body))).await.map(drop)
     };
     let mut result = request(tables).await;

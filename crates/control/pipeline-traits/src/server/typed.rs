@@ -52,7 +52,6 @@ pub fn with_query(path: &str, query: &impl Serialize) -> String {
 
 #[cfg(test)]
 mod tests {
-    use highwater_api::build;
     use highwater_api::row_history::RowHistoryQuery;
 
     use super::*;
@@ -60,7 +59,8 @@ mod tests {
     #[test]
     fn a_query_escapes_values_repeats_lists_and_omits_unset_options() {
         let key = vec!["a=1&2".to_owned(), "b=+".to_owned()];
-        let query = build!(RowHistoryQuery { table: "t".to_owned(), key, limit: Some(5) });
+        let query =
+            RowHistoryQuery { table: "t".to_owned(), key, limit: Some(5), ..Default::default() };
         assert_eq!(with_query("/p", &query), "/p?table=t&key=a%3D1%262&key=b%3D%2B&limit=5");
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use highwater_api::internal::ConnectorState;
+use highwater_api::ConnectorState;
 use highwater_connector::remedy::Action;
 use http::Method;
 use serde_json::Value;

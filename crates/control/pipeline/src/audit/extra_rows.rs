@@ -1,6 +1,6 @@
 //! Extracts from the audit and from `verify` which copies have rows that the source lacks. No I/O.
 
-use highwater_cdc::internal::ExtraRowsFinding;
+use highwater_cdc::ExtraRowsFinding;
 use highwater_pipeline_traits::selection::qualified;
 use highwater_verify::{DifferenceKind, TableReport};
 

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use highwater_pipeline_traits::internal::ConnectorState;
+use highwater_pipeline_traits::ConnectorState;
 use highwater_pipeline_traits::kind::Settings;
 use highwater_pipeline_traits::text::hex;
 use highwater_verify::Cursor;

@@ -33,13 +33,8 @@ pub use step::step;
 
 /// The sink's setting that turns the audit on.
 pub const ENABLED: &str = "audit.enabled";
-
-/// Items for Highwater's server. They can change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use super::ledger::relist;
-    pub use super::progress::{AuditedState, expect_progress};
-    pub use super::scope::count_complaints;
-    pub use super::sessions::{AuditPool, AuditSessions};
-    pub use super::step::step_with;
-}
+pub use ledger::relist;
+pub use progress::{AuditedState, expect_progress};
+pub use scope::count_complaints;
+pub use sessions::{AuditPool, AuditSessions};
+pub use step::step_with;

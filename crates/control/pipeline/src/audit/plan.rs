@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 
 use highwater_cdc::baseline::ReadState;
 use highwater_pipeline_traits::kind::{Verifier, setting};
-use highwater_pipeline_traits::selection::internal::selectable_tables;
-use highwater_pipeline_traits::selection::qualified;
+use highwater_pipeline_traits::selection::{qualified, selectable_tables};
 use highwater_pipeline_traits::server::Server;
 use highwater_verify::{CopiedTable, CopyOptions, Engine, Listed, Sessions};
 
@@ -137,7 +136,6 @@ impl AuditPlan {
         let estimates = match sessions {
             Sessions::Databases(both) => both[0].row_estimates().await,
             Sessions::Rows(_, target) => target.row_estimates().await,
-            _ => Ok(Vec::new()),
         };
 
         let mut sizes = BTreeMap::from_iter(estimates.unwrap_or_default());

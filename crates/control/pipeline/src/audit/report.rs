@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use highwater_api::audit::{AuditOverview, AuditState, AuditedTable};
-use highwater_api::build;
 use highwater_connector::text::row_data;
 use highwater_pipeline_traits::cluster::time_text;
 use highwater_pipeline_traits::text::cut;
@@ -56,16 +55,15 @@ impl Ledger {
 
         let tables = different.iter().take(LISTED_TABLES).map(|(name, it)| it.entry(name));
         let others = uncopied.iter().chain(&incomparable_tables).take(LISTED_TABLES);
-        let others = others.map(|&(name, reason, remedy)| {
-            build!(AuditedTable {
-                table: name.clone(),
-                state: AuditState::Unchecked,
-                what: reason.clone(),
-                remedy: remedy.map(str::to_owned)
-            })
+        let others = others.map(|&(name, reason, remedy)| AuditedTable {
+            table: name.clone(),
+            state: AuditState::Unchecked,
+            what: reason.clone(),
+            remedy: remedy.map(str::to_owned),
+            ..Default::default()
         });
 
-        build!(AuditOverview {
+        AuditOverview {
             state,
             matched: matched.len(),
             different: different.len(),
@@ -77,8 +75,9 @@ impl Ledger {
             expected_end: self.progress.expected_end.map(time_text),
             advanced_at: self.progress.advanced_at.map(time_text),
             stalls_at: self.progress.stalls_at.map(time_text),
-            tables: tables.chain(others).collect()
-        })
+            tables: tables.chain(others).collect(),
+            ..Default::default()
+        }
     }
 }
 
@@ -101,13 +100,13 @@ impl Difference {
     }
 
     fn entry(&self, table: &str) -> AuditedTable {
-        build!(AuditedTable {
+        AuditedTable {
             table: table.to_owned(),
             state: AuditState::Different,
             what: self.what(),
             rows: self.rows.iter().take(LISTED_ROWS).map(|row| self.row_text(row)).collect(),
-            remedy: Some(self.remedy.clone())
-        })
+            remedy: Some(self.remedy.clone()),
+        }
     }
 
     fn what(&self) -> String {

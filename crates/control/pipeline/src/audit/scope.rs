@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_cdc::baseline::{ReadState, SourceTables};
 use highwater_cdc::filter::{Engine, WorkTable};
-use highwater_connector::remedy::internal::is_doubt;
+use highwater_connector::remedy::is_doubt;
 use highwater_pipeline_traits::connector::{Connector, Pipeline};
 use highwater_pipeline_traits::selection::qualified;
 use highwater_pipeline_traits::text::or_dash;

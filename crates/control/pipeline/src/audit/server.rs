@@ -2,7 +2,6 @@
 
 use std::time::SystemTime;
 
-use highwater_api::build;
 use highwater_cdc::baseline::SourceTables;
 use highwater_cdc::repair::Repair;
 use highwater_pipeline_traits::connector::Pipeline;
@@ -34,11 +33,12 @@ impl Observation {
     /// Returns the request to read a whole table for the sink, which the caller may narrow.
     pub(crate) fn repair_of(&self, table: &str) -> Repair {
         let since = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-        build!(Repair {
+        Repair {
             id: format!("repair-{}", since.as_nanos()),
             sink: self.pipeline.names().sink.to_owned(),
-            table: table.to_owned()
-        })
+            table: table.to_owned(),
+            ..Default::default()
+        }
     }
 }
 

@@ -5,11 +5,9 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use highwater_database::Address;
-use highwater_database::internal::{delays_shutdown, has_room, is_alive};
+use highwater_database::{Address, delays_shutdown, has_room, is_alive};
 use highwater_pipeline_traits::kind::{Settings, setting};
-use highwater_verify::internal::session_of;
-use highwater_verify::{Cause, Database, Error, Sessions};
+use highwater_verify::{Cause, Database, Error, Sessions, session_of};
 
 use super::meter::BusyMeter;
 use super::plan::AuditPlan;
@@ -52,7 +50,6 @@ impl OpenSessions {
         match &mut self.sessions {
             Sessions::Databases(both) => &mut both[..],
             Sessions::Rows(_, target) => std::slice::from_mut(&mut **target),
-            _ => &mut [],
         }
     }
 }

@@ -13,10 +13,9 @@ use highwater_pipeline_traits::connector::Pipeline;
 use highwater_pipeline_traits::kind::Verifier;
 use highwater_pipeline_traits::selection::qualified;
 use highwater_pipeline_traits::text::{cut, shell_word};
-use highwater_verify::internal::equal_small_tables;
 use highwater_verify::{
     Cause, CopiedTable, DifferenceKind, Error, JudgedRow, Listed, Matching, Sessions, Suspects,
-    TablePair, TableReport,
+    TablePair, TableReport, equal_small_tables,
 };
 
 use super::ledger::{Difference, DifferingRow, Gap, RangeResult, RowKind, TableLedger, TableWork};

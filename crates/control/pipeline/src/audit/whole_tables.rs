@@ -17,10 +17,10 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use highwater_database::Address;
-use highwater_pipeline_traits::kind::internal::DocumentOutline;
-use highwater_pipeline_traits::kind::{Comparison, SourceRows, SourceTables, Verifier};
-use highwater_pipeline_traits::selection::internal::selectable_tables;
-use highwater_pipeline_traits::selection::qualified;
+use highwater_pipeline_traits::kind::{
+    Comparison, DocumentOutline, SourceRows, SourceTables, Verifier,
+};
+use highwater_pipeline_traits::selection::{qualified, selectable_tables};
 use highwater_verify::{
     Cause, CopyOptions, Database, DifferenceKind, Error, Listed, RowSource, TableReport,
 };

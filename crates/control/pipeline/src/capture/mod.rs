@@ -12,11 +12,11 @@ use highwater_api::health::KafkaAddress;
 use highwater_cdc::filter::NameFilter;
 use highwater_cdc::schema::FOLLOW_IDS_KEY;
 use highwater_connector::UrlForm;
+use highwater_pipeline_traits::Client;
 use highwater_pipeline_traits::connector::PASSWORD;
 use highwater_pipeline_traits::endpoint::Endpoint;
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::host::Permission;
-use highwater_pipeline_traits::internal::Client;
 use highwater_pipeline_traits::kind::{Kinds, Settings};
 use highwater_pipeline_traits::operator::Operator;
 use highwater_pipeline_traits::remedy::RENAME;
@@ -43,7 +43,6 @@ const PRINT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The relation between an operation and the server's life, which its summary explains.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Attachment {
     /// The server runs in the operator's process.
     Foreground,

@@ -1,16 +1,14 @@
 //! The webhook that `highwater capture --webhook` adds to its source.
 
 use highwater_connector::{SinkConnector as _, mask_url_passwords};
-use highwater_http_sink::internal::COLLECTION_REMEDY;
-use highwater_http_sink::{ALLOWED_URLS, AllowedUrls, HttpSink};
+use highwater_http_sink::{ALLOWED_URLS, AllowedUrls, COLLECTION_REMEDY, HttpSink};
 use highwater_pipeline_traits::error::{CommandError, Exit};
-use highwater_pipeline_traits::internal::{Client, reads_only};
 use highwater_pipeline_traits::kind::Settings;
 use highwater_pipeline_traits::operator::Operator;
-use highwater_pipeline_traits::remedy;
 use highwater_pipeline_traits::remedy::{RENAME, RETRY, Remedy};
 use highwater_pipeline_traits::server::{Server, configs, url_flag};
 use highwater_pipeline_traits::text::{facts, plain, safe, shell_word};
+use highwater_pipeline_traits::{Client, reads_only, remedy};
 use serde_json::{Value, json};
 
 use crate::membership::webhook_name;
@@ -30,7 +28,6 @@ pub const SECRET_VARIABLE: &str = "WEBHOOK_SECRET";
 
 /// The operator's description of a webhook.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct WebhookRequest {
     /// The receiver's URL.
     pub url: String,

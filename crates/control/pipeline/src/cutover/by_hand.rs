@@ -3,9 +3,9 @@
 
 use highwater_api::lifecycle::PipelineStatus;
 use highwater_connector::definitions::Detail;
+use highwater_pipeline_traits::Client;
 use highwater_pipeline_traits::connector::{PASSWORD, Pipeline};
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::internal::Client;
 use highwater_pipeline_traits::kind::{DefinitionReader, Kinds, Target, refused};
 use highwater_pipeline_traits::operator::Operator;
 use highwater_pipeline_traits::server::{Server, fetch, url_flag};

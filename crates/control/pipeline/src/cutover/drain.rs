@@ -5,10 +5,10 @@ use highwater_cdc::apply::PartitionState;
 use highwater_connector::{HW_HEADER, Hw};
 use highwater_pipeline_traits::connector::Pipeline;
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::internal::{Client, ConnectorState};
 use highwater_pipeline_traits::server::configs::reconfigure;
 use highwater_pipeline_traits::server::fetch;
 use highwater_pipeline_traits::text::segment;
+use highwater_pipeline_traits::{Client, ConnectorState};
 use http::Method;
 use serde_json::json;
 

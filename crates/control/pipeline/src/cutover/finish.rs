@@ -2,11 +2,11 @@
 
 use highwater_pipeline_traits::connector::{Connector, Pipeline, adopts_position};
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::internal::{Client, if_found};
 use highwater_pipeline_traits::kind::{Marker, Phase, Settings, refused};
 use highwater_pipeline_traits::remedy::RETRY;
 use highwater_pipeline_traits::server::url_flag;
 use highwater_pipeline_traits::text::shell_word;
+use highwater_pipeline_traits::{Client, if_found};
 
 use super::state::moves;
 use super::{CutoverReport, CutoverRun};

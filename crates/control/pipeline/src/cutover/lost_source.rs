@@ -10,16 +10,14 @@
 
 use std::time::Duration;
 
-use highwater_api::build;
 use highwater_api::cutover::CutoverStage;
 use highwater_api::overview::ConnectorOverview;
 use highwater_pipeline_traits::connector::{Connector, Pipeline};
 use highwater_pipeline_traits::error::{CommandError, Exit};
-use highwater_pipeline_traits::internal::{Client, ConnectorState};
 use highwater_pipeline_traits::kind::{FallbackTarget, LostSource, Marker, Phase, refused};
-use highwater_pipeline_traits::remedy;
 use highwater_pipeline_traits::server::{fetch, own_path, url_flag};
 use highwater_pipeline_traits::text::{safe, shell_word};
+use highwater_pipeline_traits::{Client, ConnectorState, remedy};
 
 use super::{CutoverReport, CutoverRun, along, decision};
 use crate::model::{UNCONFIRMED, listed};
@@ -39,7 +37,6 @@ const STRANDED: &str = "stranded destinations";
 
 /// The state of the old database after a return without the new one.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct FallbackReport {
     /// The commit time of the last applied change, if the trail shows one.
     pub changes_until: Option<String>,
@@ -214,7 +211,7 @@ impl CutoverRun<'_> {
         marker.offset = self.applied_offset(pipeline).await?;
         let last = self.change_before(pipeline, marker.offset).await?;
         let last_commit_us = last.and_then(|header| header.commit_time_us);
-        marker.lost_source = Some(build!(LostSource { last_commit_us }));
+        marker.lost_source = Some(LostSource { last_commit_us });
         marker.phase = Phase::Stopped;
 
         // An ordinary return may have planned these before the server was lost.

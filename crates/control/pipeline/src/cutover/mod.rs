@@ -37,14 +37,13 @@ use std::time::Duration;
 use highwater_pipeline_traits::connector::{Connector, Pipeline};
 use highwater_pipeline_traits::endpoint::Endpoint;
 use highwater_pipeline_traits::error::{CommandError, Exit};
-use highwater_pipeline_traits::internal::{Client, ConnectorState};
 use highwater_pipeline_traits::kind::{
     CUTOVER_REFUSED, CutoverLog, CutoverTarget, Kinds, Marker, Phase, SinkMatch, Target, refused,
 };
-use highwater_pipeline_traits::selection::Narrowing;
-use highwater_pipeline_traits::selection::internal::with_present_names;
+use highwater_pipeline_traits::selection::{Narrowing, with_present_names};
 use highwater_pipeline_traits::server::{Server, url_flag};
 use highwater_pipeline_traits::text::shell_word;
+use highwater_pipeline_traits::{Client, ConnectorState};
 
 use crate::membership::{between, reads};
 use crate::waiting::catch_up::{POLL_INTERVAL, through_outage};
@@ -61,7 +60,6 @@ const STILL_REPLICATING: &str =
 
 /// The operator's choices for a cut-over.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct CutoverOptions {
     /// The source connector, if several pipelines connect the databases.
     pub name: Option<String>,
@@ -88,14 +86,13 @@ pub struct CutoverOptions {
     /// Whether the operator consents to that without being asked.
     pub yes: bool,
     /// The target's name in its pipeline, under `highwater pipeline cutover`.
-    destination: Option<String>,
+    pub destination: Option<String>,
     /// That destination's connector.
-    sink: Option<String>,
+    pub sink: Option<String>,
 }
 
 /// The result of a cut-over, or of the removal of its pipeline.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct CutoverReport {
     /// The source connector.
     pub source: String,

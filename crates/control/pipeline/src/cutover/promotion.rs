@@ -10,17 +10,16 @@
 //!
 //! *Definitions* are the source's schema objects, such as indexes, triggers and foreign keys.
 
-use highwater_api::build;
 use highwater_api::cutover::Promotion;
 use highwater_api::lifecycle::PipelineStatus;
+use highwater_pipeline_traits::Client;
 use highwater_pipeline_traits::connector::{Connector, PASSWORD, Pipeline};
 use highwater_pipeline_traits::error::{CommandError, Exit};
-use highwater_pipeline_traits::internal::Client;
-use highwater_pipeline_traits::kind::internal::{PromotionSource, PromotionTarget};
-use highwater_pipeline_traits::kind::{CutoverLog, Kinds, Marker, Phase, refused};
+use highwater_pipeline_traits::kind::{
+    CutoverLog, Kinds, Marker, Phase, PromotionSource, PromotionTarget, refused,
+};
 use highwater_pipeline_traits::operator::Operator;
-use highwater_pipeline_traits::selection::Narrowing;
-use highwater_pipeline_traits::selection::internal::with_present_names;
+use highwater_pipeline_traits::selection::{Narrowing, with_present_names};
 use highwater_pipeline_traits::server::{Server, fetch, post, url_flag};
 use highwater_pipeline_traits::text::{plain, safe, shell_word};
 use highwater_verify::CopyOptions;
@@ -369,7 +368,7 @@ impl PromotionRun<'_> {
     async fn record_stage(&self, pipeline: &Pipeline, stage: RecordedStage) -> Result<()> {
         let is_complete = stage == RecordedStage::Complete;
         let destination = self.options.destination.clone().unwrap_or_default();
-        let promotion = build!(Promotion { destination, is_complete });
+        let promotion = Promotion { destination, is_complete, ..Default::default() };
         let path = route(&pipeline.source.name, "promotion");
         let _: Promotion = through_outage(async || post(self.api, &path, &promotion).await).await?;
         Ok(())

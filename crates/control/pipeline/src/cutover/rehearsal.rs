@@ -7,9 +7,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
+use highwater_pipeline_traits::Client;
 use highwater_pipeline_traits::connector::{Connector, Pipeline};
 use highwater_pipeline_traits::error::{CommandError, Exit};
-use highwater_pipeline_traits::internal::Client;
 use highwater_pipeline_traits::kind::{
     CUTOVER_REFUSED, Comparison, Rehearsal, RehearsalTarget, Unconfirmed, refused,
 };
@@ -104,9 +104,11 @@ impl CutoverRun<'_> {
         offset: u64,
         earlier: Option<&Rehearsal>,
     ) -> Result<RehearsalPass, CommandError> {
-        let mut record = Rehearsal::default();
-        record.offset = offset;
-        record.fingerprint = self.fingerprint(pipeline).await?;
+        let mut record = Rehearsal {
+            offset,
+            fingerprint: self.fingerprint(pipeline).await?,
+            ..Default::default()
+        };
         let all = self.logged_tables().await?;
         let mut options = self.comparison_options(pipeline, &all).await?;
         options.base.max_keys = MAX_CARRIED_KEYS;
@@ -305,9 +307,7 @@ mod tests {
 
     #[test]
     fn only_a_recent_rehearsal_of_the_same_history_counts() {
-        let mut last = Rehearsal::default();
-        last.offset = 5;
-        last.fingerprint = "a".to_owned();
+        let last = Rehearsal { offset: 5, fingerprint: "a".to_owned(), ..Default::default() };
         for (fingerprint, offset, time, skipped, counts) in [
             ("a", 9, LIFETIME_SECONDS, "none", true),
             ("a", 9, LIFETIME_SECONDS + 1, "", false),

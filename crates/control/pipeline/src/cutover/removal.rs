@@ -1,18 +1,17 @@
 //! Runs the planned steps of a removal in the command's process. The target's marker holds the
 //! progress, and the operator's login reaches the source.
 
-use highwater_api::build;
 use highwater_api::lifecycle::{DeleteRequest, PipelinePlan, PipelineStatus};
 use highwater_pipeline_traits::cluster::of_server;
 use highwater_pipeline_traits::connector::{Connector, adopts_position};
 use highwater_pipeline_traits::endpoint::Endpoint;
 use highwater_pipeline_traits::error::{CommandError, Exit, listed};
-use highwater_pipeline_traits::internal::{
-    Client, ClusterInspector, TopicClaims, TopicVerdicts, judge_topics, record_cutover,
-};
 use highwater_pipeline_traits::kind::{Kinds, Marker};
 use highwater_pipeline_traits::server::{Server, fetch, post, url_flag};
 use highwater_pipeline_traits::text::{plain, shell_word};
+use highwater_pipeline_traits::{
+    Client, ClusterInspector, TopicClaims, TopicVerdicts, judge_topics, record_cutover,
+};
 
 use super::CutoverRun;
 use crate::execute::removal::{CleanupFailure, RemovalHost, run_removal_step};
@@ -173,7 +172,7 @@ impl RemovalHost for CommandRemoval<'_, '_> {
         // from a server that records the cut-over instead.
         let deleted = async {
             record_cutover(api, self.sink, &self.run.target_label).await?;
-            let request = build!(DeleteRequest { yes: true, only_record: true });
+            let request = DeleteRequest { yes: true, only_record: true, ..Default::default() };
             post::<PipelinePlan>(api, &route(name, "delete"), &request).await
         };
         match deleted.await {

@@ -5,14 +5,13 @@
 
 use highwater_pipeline_traits::connector::{Connector, PASSWORD, Pipeline};
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::internal::Client;
 use highwater_pipeline_traits::kind::{
     Marker, ReplicateOptions, Reversal, ReversalTarget, refused,
 };
-use highwater_pipeline_traits::remedy;
 use highwater_pipeline_traits::server::configs::reconfigure;
 use highwater_pipeline_traits::server::url_flag;
 use highwater_pipeline_traits::text::{safe, shell_word};
+use highwater_pipeline_traits::{Client, remedy};
 use http::Method;
 use serde_json::json;
 
@@ -30,7 +29,6 @@ const OMIT_REVERSE: &str = "omit --reverse";
 
 /// The pipeline that keeps the old database current.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct WayBack {
     /// The pipeline's name.
     pub name: String,

@@ -1,11 +1,10 @@
 //! Reports the progress of a cut-over to the server, which shows it as the pipeline's state.
 
-use highwater_api::build;
 use highwater_api::cutover::{CutoverStage, CutoverState};
 use highwater_api::lifecycle::PipelineList;
 use highwater_pipeline_traits::error::{CommandError, Exit};
-use highwater_pipeline_traits::internal::record_cutover;
 use highwater_pipeline_traits::kind::{CutoverLog, Marker};
+use highwater_pipeline_traits::record_cutover;
 use highwater_pipeline_traits::server::{Server, fetch, post};
 
 use super::CutoverRun;
@@ -32,7 +31,7 @@ impl CutoverRun<'_> {
         marker: &Marker,
         stage: CutoverStage,
     ) -> Result<CutoverState> {
-        let state = build!(CutoverState {
+        let state = CutoverState {
             moves_source: stage >= CutoverStage::Moving && moves(marker, &marker.connector),
             stage,
             sink: marker.sink.clone(),
@@ -40,19 +39,21 @@ impl CutoverRun<'_> {
             target: self.databases.url(),
             way_back: marker.reversal.as_ref().map(|plan| plan.name.clone()),
             source_lost: marker.lost_source.is_some(),
-        });
+            ..Default::default()
+        };
         self.store_state(&marker.connector, state).await
     }
 
     /// Marks the pipeline `name` as a way back, whose target the server then keeps ready.
     pub(super) async fn announce_way_back(&self, name: &str, forward: &str) -> Result<()> {
-        let state = build!(CutoverState {
+        let state = CutoverState {
             stage: CutoverStage::Replicating,
             sink: sink_name(name),
             source: self.databases.url(),
             target: self.source.url(true),
             way_back_of: Some(forward.to_owned()),
-        });
+            ..Default::default()
+        };
         self.store_state(name, state).await.map(drop)
     }
 

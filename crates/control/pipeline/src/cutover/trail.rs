@@ -161,7 +161,6 @@ fn text(value: &Value) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use highwater_api::build;
     use highwater_api::topics::RecordHeader;
     use serde_json::json;
 
@@ -176,11 +175,16 @@ mod tests {
         let source = json!({ "db": "d", "schema": "s", "table": table });
         let value = json!({ "op": op, "source": source, "before": { "id": 1 } }).to_string();
         let header = Some(json!({ "vf": format }).to_string());
-        let record = build!(Record {
+        let record = Record {
             key: Some(Some(key.to_owned())),
             value: Some(Some(value)),
-            headers: vec![build!(RecordHeader { name: HW_HEADER.to_owned(), value: header })],
-        });
+            headers: vec![RecordHeader {
+                name: HW_HEADER.to_owned(),
+                value: header,
+                ..Default::default()
+            }],
+            ..Default::default()
+        };
         let all = [Listed { name: name(), is_partitioned: false, ancestors: Vec::new() }];
         let mut collector = ChangeCollector::new(&all);
         collector.add(&record).map(|()| collector.changes)

@@ -5,14 +5,14 @@ use std::time::Duration;
 use highwater_cdc::filter::NameFilter;
 use highwater_pipeline_traits::connector::is_set;
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::internal::{
-    Client, ConnectorState, SnapshotCause, request_automatic_snapshots,
-};
 use highwater_pipeline_traits::remedy::RETRY;
 use highwater_pipeline_traits::server::status::{doing, failure};
 use highwater_pipeline_traits::server::tables::described_tables;
 use highwater_pipeline_traits::server::watch::{Watch, resume};
 use highwater_pipeline_traits::server::{Server, configs};
+use highwater_pipeline_traits::{
+    Client, ConnectorState, SnapshotCause, request_automatic_snapshots,
+};
 use http::Method;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};

@@ -4,13 +4,13 @@ use futures_util::future::{join, join_all};
 use highwater_connector::qualified_name;
 use highwater_pipeline_traits::connector::{adopts_position, has_snapshot_rows, is_set};
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::internal::{
-    Client, ConnectorState, SnapshotCause, request_automatic_snapshots,
-};
 use highwater_pipeline_traits::kind::{Draft, name_taken};
 use highwater_pipeline_traits::server::tables::described_tables;
 use highwater_pipeline_traits::server::{Server, url_flag};
 use highwater_pipeline_traits::text::{plain, shell_word};
+use highwater_pipeline_traits::{
+    Client, ConnectorState, SnapshotCause, request_automatic_snapshots,
+};
 use highwater_verify::TableName;
 
 use super::connectors;

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use highwater_api::build;
 use highwater_api::cutover::{CutoverStage, CutoverState, StayingDestination};
 use highwater_connector::mask_url_passwords;
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::internal::{Client, ConnectorState};
-use highwater_pipeline_traits::selection::internal::versions;
+use highwater_pipeline_traits::selection::versions;
+use highwater_pipeline_traits::{Client, ConnectorState};
 use serde_json::{Value, json};
 
 use super::reservation::{is_reserved, reserve_within};
@@ -160,8 +159,15 @@ async fn without_abandoned(context: Context<'_>, name: &str, mut record: Record)
     if state.way_back_of.is_some() {
         let CutoverState { destination, sink, source, target, way_back_of, .. } = state;
         let stage = CutoverStage::Replicating;
-        record.cutover =
-            Some(build!(CutoverState { stage, destination, sink, source, target, way_back_of }));
+        record.cutover = Some(CutoverState {
+            stage,
+            destination,
+            sink,
+            source,
+            target,
+            way_back_of,
+            ..Default::default()
+        });
     }
     Some(record)
 }

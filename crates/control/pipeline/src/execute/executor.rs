@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use highwater_api::lifecycle::Phase;
+use highwater_pipeline_traits::ConnectorState;
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::internal::ConnectorState;
 use highwater_pipeline_traits::remedy::RETRY;
 use highwater_pipeline_traits::server::Server;
 

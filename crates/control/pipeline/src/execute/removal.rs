@@ -3,11 +3,9 @@
 use highwater_api::edits::EditPlan;
 use highwater_connector::SourceObject;
 use highwater_pipeline_traits::error::{CommandError, Exit, listed as problems};
-use highwater_pipeline_traits::internal::{
-    Client, TopicVerdicts, delete_topics, if_found, refusal_of,
-};
 use highwater_pipeline_traits::kind::Settings;
 use highwater_pipeline_traits::server::{Server, own_path, post};
+use highwater_pipeline_traits::{Client, TopicVerdicts, delete_topics, if_found, refusal_of};
 use serde_json::json;
 
 use crate::model::pipeline::{Kind, StoredDestination};

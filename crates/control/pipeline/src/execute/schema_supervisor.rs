@@ -7,8 +7,8 @@ use futures_util::StreamExt as _;
 use futures_util::future::{AbortHandle, abortable};
 use futures_util::stream::FuturesUnordered;
 use highwater_api::lifecycle::Phase;
-use highwater_pipeline_traits::internal::ConnectorState;
-use highwater_pipeline_traits::kind::internal::require_class;
+use highwater_pipeline_traits::ConnectorState;
+use highwater_pipeline_traits::kind::require_class;
 use serde_json::json;
 use tokio::time::MissedTickBehavior;
 

@@ -7,7 +7,7 @@ use highwater_api::cutover::{CutoverStage, CutoverState};
 use highwater_pipeline_traits::connector::{Connector, Pipeline};
 use highwater_pipeline_traits::endpoint::{Endpoint, unusable_login};
 use highwater_pipeline_traits::error::{CommandError, Exit, within};
-use highwater_pipeline_traits::internal::{Client, ConnectorState};
+use highwater_pipeline_traits::{Client, ConnectorState};
 use serde_json::json;
 use tokio::time::Instant;
 

@@ -3,16 +3,14 @@
 use std::time::Duration;
 
 use highwater_api::delivery::Attempt;
-use highwater_cdc::rules::Rules;
-use highwater_cdc::rules::internal::ReplacingWebhook;
+use highwater_cdc::rules::{ReplacingWebhook, Rules};
 use highwater_pipeline_traits::error::{CommandError, Exit, not_done};
-use highwater_pipeline_traits::internal::Client;
 use highwater_pipeline_traits::operator::Event;
-use highwater_pipeline_traits::remedy;
 use highwater_pipeline_traits::remedy::RETRY;
 use highwater_pipeline_traits::server::tables::described_tables;
 use highwater_pipeline_traits::server::{Server, configs, decode};
 use highwater_pipeline_traits::text::{or_dash, plain, safe};
+use highwater_pipeline_traits::{Client, remedy};
 use serde::Deserialize;
 use serde_json::Value;
 

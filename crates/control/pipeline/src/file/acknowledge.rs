@@ -3,7 +3,6 @@
 //! An entry's `part` is the connector that has the warning: a destination's sink, or else the
 //! source, which has the pipeline's name.
 
-use highwater_api::build;
 use highwater_api::warnings::{ACCEPTABLE_CODES, Acknowledgement, is_acceptable};
 use highwater_connector::nearest;
 
@@ -64,7 +63,7 @@ fn entry(node: YamlNode, spec: &PipelineSpec) -> Result<Acknowledgement, Mistake
         Some(node) => connector_of(spec, &text(node, "destination")?.value, line)?,
         None => spec.name().to_owned(),
     };
-    Ok(build!(Acknowledgement { part, code, subject, in_file: true }))
+    Ok(Acknowledgement { part, code, subject, in_file: true })
 }
 
 fn required(members: &mut UnreadMembers, key: &str, line: usize) -> Result<String, Mistake> {

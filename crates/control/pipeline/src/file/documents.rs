@@ -12,7 +12,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_pipeline_traits::kind::internal::{DOCUMENTS, member_key, root_key};
+use highwater_pipeline_traits::kind::{DOCUMENTS, member_key, root_key};
 use serde_json::{Map, Value};
 
 use super::fields::{UnreadMembers, mapping, shown};

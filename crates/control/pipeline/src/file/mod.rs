@@ -173,13 +173,11 @@ impl PipelineSpec {
     }
 
     /// Returns the names of the destinations' connectors and streams.
-    #[doc(hidden)]
     pub fn destination_parts(&self) -> Vec<String> {
         self.destinations.iter().map(|it| self.part_name(it)).collect()
     }
 
     /// Returns the key of each destination that has a `name`, by that name.
-    #[doc(hidden)]
     pub fn destination_keys(&self) -> BTreeMap<String, String> {
         let named = self.destinations.iter().filter(|it| it.name.is_some());
         named.map(|it| (self.part_name(it), it.key.clone())).collect()

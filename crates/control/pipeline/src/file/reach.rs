@@ -32,7 +32,6 @@ const PATH_PROVIDERS: [&str; 2] = ["file:", "dir:"];
 
 /// Everything outside a file that a server must allow for it.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct References {
     /// The environment variables.
     pub variables: BTreeSet<String>,

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use highwater_cdc::rules::internal::{EVERY_TABLE, NewNames};
 use highwater_cdc::rules::shape::{MaskSpec, RowCondition, ShapeSpec, TableShapeSpec};
+use highwater_cdc::rules::{EVERY_TABLE, NewNames};
 use highwater_connector::{name_part, name_parts};
 use highwater_pipeline_traits::error::CommandError;
 

@@ -1,6 +1,6 @@
 //! Formats a pipeline as a file.
 
-use highwater_pipeline_traits::kind::internal::DOCUMENTS;
+use highwater_pipeline_traits::kind::DOCUMENTS;
 use highwater_pipeline_traits::text::is_hidden;
 use serde_json::{Value, json};
 

@@ -14,7 +14,6 @@ mod spec;
 use std::collections::HashSet;
 use std::time::Duration;
 
-use highwater_api::build;
 use highwater_api::lifecycle::{FileRequest, PipelinePlan};
 use highwater_connector::FindingCause;
 use highwater_connector::definitions::Detail;
@@ -57,7 +56,6 @@ const LISTING_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The operations on a requested pipeline.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Action {
     /// Checks the source, and lists its tables.
     Inspect,
@@ -275,7 +273,7 @@ impl GuidedStart<'_> {
 
         if self.action == Action::Create {
             // The request is the consent: only its `overwrite` can touch data that exists.
-            let consent = build!(FileRequest { yes: true });
+            let consent = FileRequest { yes: true, ..Default::default() };
             let plan = Box::pin(apply_spec(context, &consent, spec, &observed)).await?;
             let sentences = Vec::from_iter(plan.steps.iter().map(|step| step.sentence.as_str()));
             self.requester.record(|outcome| outcome.answer.summary = sentences.join("\n"));

@@ -3,11 +3,10 @@
 //! The commands resume and change an existing pipeline. These routes only create new ones, because
 //! an existing trail can hold the tables and columns that the request leaves out.
 
-use highwater_api::build;
 use highwater_api::pipelines::PipelinePart;
 use highwater_api::topics::TopicList;
+use highwater_pipeline_traits::Client;
 use highwater_pipeline_traits::error::{CommandError, Exit};
-use highwater_pipeline_traits::internal::Client;
 use highwater_pipeline_traits::server::{Server, fetch};
 
 use crate::membership::{sink_name, webhook_name};
@@ -26,12 +25,15 @@ pub(super) async fn parts(api: &dyn Server, name: &str) -> Result<Vec<PipelinePa
                 client.status(&name).await.ok().map(|status| {
                     status.task_state().unwrap_or(status.connector.state).to_string()
                 });
-            parts.push(build!(PipelinePart { kind: "connector".to_owned(), name, state }));
+            parts.push(PipelinePart { kind: "connector".to_owned(), name, state });
         }
     }
 
-    let stateless =
-        |kind: &str| build!(PipelinePart { kind: kind.to_owned(), name: name.to_owned() });
+    let stateless = |kind: &str| PipelinePart {
+        kind: kind.to_owned(),
+        name: name.to_owned(),
+        ..Default::default()
+    };
     if client.stream(name).await?.is_some() {
         parts.push(stateless("stream"));
     }
@@ -88,11 +90,8 @@ mod tests {
 
     #[test]
     fn the_list_of_parts_keeps_the_commands_that_remove_them() {
-        let parts = [build!(PipelinePart {
-            kind: "topic".to_owned(),
-            name: "shop".to_owned(),
-            state: None
-        })];
+        let parts =
+            [PipelinePart { kind: "topic".to_owned(), name: "shop".to_owned(), state: None }];
         let kept = |error| with_parts(error, &parts).kept;
         assert_eq!(kept(CommandError::usage("w")), "these were created and remain: topic shop");
         assert_eq!(

@@ -3,7 +3,6 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use highwater_api::build;
 use highwater_api::pipelines::{PipelineAnswer, WebhookTest};
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::operator::{Event, Message, Operator};
@@ -19,7 +18,6 @@ const MAX_NOTES: usize = 200;
 
 /// The result of an operation.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct Outcome {
     /// The members of the route's answer.
     pub answer: PipelineAnswer,
@@ -109,10 +107,8 @@ impl Operator for Requester {
             Event::SourceBusy => *is_unconfirmed = true,
             Event::SigningSecret(secret) => answer.signing_secret = Some(secret.to_owned()),
             Event::WebhookTested { origin, attempt } => {
-                answer.test = Some(build!(WebhookTest {
-                    origin: origin.to_owned(),
-                    attempt: attempt.clone()
-                }))
+                answer.test =
+                    Some(WebhookTest { origin: origin.to_owned(), attempt: attempt.clone() })
             }
             _ => {}
         }

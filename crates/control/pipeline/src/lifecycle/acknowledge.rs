@@ -9,7 +9,6 @@
 
 use std::time::Duration;
 
-use highwater_api::build;
 use highwater_api::lifecycle::{Effect, PlanStep};
 use highwater_api::overview::ConnectorOverview;
 use highwater_api::streams::StreamStatus;
@@ -68,7 +67,7 @@ pub async fn acknowledge(
     } else if record != pipeline.record {
         record.store(context.platform, name).await?;
     }
-    Ok(build!(AcknowledgementList { acknowledged: record.acknowledged }))
+    Ok(AcknowledgementList { acknowledged: record.acknowledged })
 }
 
 /// Returns true if a request has acknowledged an occurrence of `code` that is not among the `current`
@@ -162,11 +161,12 @@ async fn warnings_of(
 fn add(part: &str, request: &AcknowledgeRequest, all: &mut Vec<Acknowledgement>) {
     for subject in &request.subjects {
         if !all.iter().any(|it| it.is_about(part, &request.code, subject)) {
-            all.push(build!(Acknowledgement {
+            all.push(Acknowledgement {
                 part: part.to_owned(),
                 code: request.code.clone(),
                 subject: subject.clone(),
-            }));
+                ..Default::default()
+            });
         }
     }
 }

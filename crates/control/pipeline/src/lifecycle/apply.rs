@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 
 use highwater_api::lifecycle::{Effect, FileRequest, Phase, PipelinePlan, PlanState, PlanStep};
+use highwater_pipeline_traits::ConnectorState;
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::internal::ConnectorState;
 use highwater_pipeline_traits::remedy::RETRY;
 use highwater_pipeline_traits::server::url_flag;
 use highwater_pipeline_traits::text::shell_word;

@@ -1,10 +1,9 @@
 //! Deletes a pipeline. Copied data stays.
 
 use highwater_api::lifecycle::{DeleteRequest, Phase, PipelinePlan, PlanState};
+use highwater_pipeline_traits::TopicVerdicts;
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::internal::TopicVerdicts;
-use highwater_pipeline_traits::kind::internal::require_class;
-use highwater_pipeline_traits::kind::{Settings, setting};
+use highwater_pipeline_traits::kind::{Settings, require_class, setting};
 use highwater_pipeline_traits::remedy::RETRY;
 use highwater_pipeline_traits::server::{Server, url_flag};
 use highwater_pipeline_traits::text::shell_word;

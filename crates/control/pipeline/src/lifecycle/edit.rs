@@ -1,7 +1,6 @@
 //! Changes a stored pipeline without a file. The change is made in the pipeline's export, which is
 //! then planned and applied like any file.
 
-use highwater_api::build;
 use highwater_api::lifecycle::{FileRequest, Phase, PipelinePlan};
 use highwater_api::pipeline_edits::{EditRequest, NewDestination, SelectableTables, ShapeEdit};
 use highwater_api::pipelines::OfferedTable;
@@ -39,17 +38,21 @@ pub async fn selectable_tables(
     let offer = match TableOffer::read(context, pipeline, &spec, destination).await? {
         Ok(offer) => offer,
         Err(obstacle) => {
-            return Ok(build!(SelectableTables { obstacle: Some(obstacle.to_owned()) }));
+            return Ok(SelectableTables {
+                obstacle: Some(obstacle.to_owned()),
+                ..Default::default()
+            });
         }
     };
     let part = match destination {
         Some(key) => find(&spec, key).map(|it| it.part.clone()).unwrap_or_default(),
         None => spec.source,
     };
-    Ok(build!(SelectableTables {
+    Ok(SelectableTables {
         tables: offer.picker().ticks(&part.selection),
-        rules: part.shape.to_lines().join("\n")
-    }))
+        rules: part.shape.to_lines().join("\n"),
+        ..Default::default()
+    })
 }
 
 /// Plans a change, and runs it if the request asks for that and has any consent that it needs.
@@ -100,7 +103,7 @@ pub async fn edit(context: Context<'_>, name: &str, request: &EditRequest) -> Re
     } else if !request.apply {
         return Box::pin(plan_spec(context, &spec, &ObservedPipelines::read(context).await?)).await;
     }
-    let consent = build!(FileRequest { approve: request.approve.clone() });
+    let consent = FileRequest { approve: request.approve.clone(), ..Default::default() };
     Box::pin(apply_spec(context, &consent, &spec, &ObservedPipelines::read(context).await?)).await
 }
 

@@ -9,9 +9,9 @@ pub(super) mod kept;
 
 use highwater_api::lifecycle::Effect;
 use highwater_connector::definitions::Detail;
+use highwater_pipeline_traits::Client;
 use highwater_pipeline_traits::endpoint::STATEMENT_TIMEOUT;
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::internal::Client;
 use highwater_pipeline_traits::selection::{qualified, selected};
 use highwater_pipeline_traits::server::configs;
 use highwater_pipeline_traits::text::safe;

@@ -5,8 +5,8 @@
 //! which keeps its position. The next plan then finds no difference in those settings.
 
 use highwater_api::lifecycle::{FileRequest, PipelinePlan, PlanState};
+use highwater_pipeline_traits::InPlaceChange;
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::internal::InPlaceChange;
 use highwater_pipeline_traits::server::{configs, url_flag};
 use highwater_pipeline_traits::text::{safe, shell_word};
 use http::Method;
@@ -122,7 +122,7 @@ mod tests {
         ] {
             let settings = [(key.to_owned(), None)].into();
             let change = InPlaceChange { settings, ..InPlaceChange::default() };
-            let request = highwater_api::build!(FileRequest { in_place, yes });
+            let request = FileRequest { in_place, yes, ..Default::default() };
             assert_eq!(is_accepted(&request, &change), expected, "{key}");
         }
     }

@@ -1,14 +1,12 @@
 //! Lists, describes, exports, pauses and resumes pipelines.
 
-use highwater_api::build;
 use highwater_api::lifecycle::{PartStatus, PipelineFile, PipelineList, PipelineStatus, Steered};
 use highwater_api::overview::{Condition, ServerOverview, StepKind};
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::internal::{Client, ConnectorState};
-use highwater_pipeline_traits::kind::internal::{DOCUMENTS, DocumentOutline, OutlineMember};
-use highwater_pipeline_traits::kind::{origin, setting};
+use highwater_pipeline_traits::kind::{DOCUMENTS, DocumentOutline, OutlineMember, origin, setting};
 use highwater_pipeline_traits::server::{fetch, stream_path, url_flag};
 use highwater_pipeline_traits::text::shell_word;
+use highwater_pipeline_traits::{Client, ConnectorState};
 
 use crate::file::PipelineSpec;
 use crate::model::pipeline::{Kind, ObservedPipelines, Pipeline, StoredDestination, form_of};
@@ -30,7 +28,7 @@ pub async fn list(context: Context<'_>) -> Result<PipelineList> {
     let observed = ObservedPipelines::read(context).await?;
     let overview = fetch(context.api, OVERVIEW).await?;
     let pipelines = observed.pipelines.values().map(|it| status(context, it, &overview)).collect();
-    Ok(build!(PipelineList { pipelines }))
+    Ok(PipelineList { pipelines })
 }
 
 /// Describes one pipeline.
@@ -48,7 +46,7 @@ pub async fn show(context: Context<'_>, name: &str) -> Result<PipelineStatus> {
 /// Returns a pipeline as a file.
 pub async fn export(context: Context<'_>, name: &str) -> Result<PipelineFile> {
     let observed = ObservedPipelines::read(context).await?;
-    Ok(build!(PipelineFile { text: exported_spec(context, observed.named(name)?)?.to_yaml() }))
+    Ok(PipelineFile { text: exported_spec(context, observed.named(name)?)?.to_yaml() })
 }
 
 /// Returns [`stored_spec`] with the acknowledgements, which an edit leaves alone.
@@ -142,7 +140,7 @@ fn status(context: Context<'_>, pipeline: &Pipeline, overview: &ServerOverview) 
         part
     });
 
-    build!(PipelineStatus {
+    PipelineStatus {
         name: name.clone(),
         phase: record.phase.clone(),
         condition: overview_entry.map_or(Condition::Unknown, |it| it.condition.clone()),
@@ -156,7 +154,8 @@ fn status(context: Context<'_>, pipeline: &Pipeline, overview: &ServerOverview) 
         acknowledged: record.acknowledged.clone(),
         source,
         destinations: destinations.collect(),
-    })
+        ..Default::default()
+    }
 }
 
 /// Names the kind of a destination. Topics of events and a cache's invalidation are managed like a copy,
@@ -199,12 +198,13 @@ fn member_sentences(outer: &str, members: &[OutlineMember]) -> Vec<String> {
 }
 
 fn status_with_lists(stored: &StoredConnector, lists: &Lists) -> PartStatus {
-    build!(PartStatus {
+    PartStatus {
         part: stored.name.clone(),
         tables: names_of(&lists.tables),
         exclude_tables: names_of(&lists.exclude_tables),
         exclude_columns: names_of(&lists.columns),
-    })
+        ..Default::default()
+    }
 }
 
 fn place(

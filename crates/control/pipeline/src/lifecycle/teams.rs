@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_api::build;
 use highwater_api::lifecycle::PipelineFile;
 use highwater_api::streams::StreamStatus;
 use highwater_cdc::rules::shape;
@@ -68,7 +67,7 @@ pub async fn export_for_team(
             hide_setting(key, &mut text.value);
         }
     }
-    Ok(build!(PipelineFile { text: spec.to_yaml() }))
+    Ok(PipelineFile { text: spec.to_yaml() })
 }
 
 /// The names of everything that belongs to one pipeline.

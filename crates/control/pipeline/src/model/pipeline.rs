@@ -5,10 +5,9 @@ use std::collections::BTreeMap;
 use highwater_connector::{SinkConnector as _, UrlForm, nearest};
 use highwater_http_sink::{AllowedUrls, HttpSink};
 use highwater_pipeline_traits::error::{CommandError, Exit};
-use highwater_pipeline_traits::internal::{SourceTopics, TopicUser, TopicUserKind};
-use highwater_pipeline_traits::kind::internal::require_class;
-use highwater_pipeline_traits::kind::{Kinds, Settings, setting};
+use highwater_pipeline_traits::kind::{Kinds, Settings, require_class, setting};
 use highwater_pipeline_traits::text::{safe, shell_word};
+use highwater_pipeline_traits::{SourceTopics, TopicUser, TopicUserKind};
 use serde_json::Value;
 
 use super::record::Record;

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use async_trait::async_trait;
 use highwater_api::events::PipelineEvent;
 use highwater_connector::{AllowedPaths, Problem, Routing};
+use highwater_pipeline_traits::LogInspector;
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::internal::LogInspector;
 use highwater_pipeline_traits::kind::{Kinds, Settings};
 use highwater_pipeline_traits::operator::{Event, Operator};
 use highwater_pipeline_traits::remedy::Remedy;
@@ -19,7 +19,6 @@ const MAX_NOTES: usize = 200;
 
 /// A connector with its stored secrets. It has no `Debug`, because of them.
 #[derive(Clone, Default)]
-#[non_exhaustive]
 pub struct StoredConnector {
     /// Its name.
     pub name: String,

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use highwater_cdc::filter::internal::{ColumnList, as_required, optional_column};
+use highwater_cdc::filter::{ColumnList, as_required, optional_column};
 use highwater_connector::{UrlForm, patterns, wildcard_pattern};
 use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::kind::{Settings, setting};

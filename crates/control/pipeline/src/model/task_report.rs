@@ -1,6 +1,6 @@
 //! A task's entry in a connector's status. Older servers send fewer members. No I/O.
 
-use highwater_pipeline_traits::internal::ConnectorState;
+use highwater_pipeline_traits::ConnectorState;
 use highwater_pipeline_traits::server::status::tasks;
 use serde::Deserialize;
 use serde_json::Value;

@@ -2,18 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_api::build;
 use highwater_api::pipelines::{OfferedColumn, OfferedTable};
-use highwater_cdc::filter::NameFilter;
-use highwater_cdc::filter::internal::is_optional_column;
+use highwater_cdc::filter::{NameFilter, is_optional_column};
 use highwater_connector::definitions::{Column, Delivery, Detail, Table};
 use highwater_connector::{UrlForm, patterns};
 use highwater_pipeline_traits::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::kind::DefinitionReader;
 use highwater_pipeline_traits::operator::Operator;
-use highwater_pipeline_traits::selection::internal::selectable_tables;
-use highwater_pipeline_traits::selection::selected;
+use highwater_pipeline_traits::selection::{selectable_tables, selected};
 use highwater_verify::{Engine, Listed, ListedColumn, TableName};
 use serde_json::Value;
 
@@ -68,18 +65,16 @@ impl OfferedCatalog {
         let mut columns: BTreeMap<TableName, Vec<OfferedColumn>> = BTreeMap::new();
         for ListedColumn { table, name, type_name, is_key, .. } in listed {
             let argument = column_argument(engine, &table, &name);
-            let column = build!(OfferedColumn { name, argument, type_name, is_key });
+            let column = OfferedColumn { name, argument, type_name, is_key };
             columns.entry(table).or_default().push(column);
         }
 
         let estimates = BTreeMap::from_iter(database.row_estimates().await.unwrap_or_default());
-        let table = |listed: &Listed| {
-            build!(OfferedTable {
-                name: listed.name.to_string(),
-                argument: table_argument(engine, &listed.name),
-                rows: estimates.get(&listed.name).map(ToString::to_string),
-                columns: columns.remove(&listed.name).unwrap_or_default(),
-            })
+        let table = |listed: &Listed| OfferedTable {
+            name: listed.name.to_string(),
+            argument: table_argument(engine, &listed.name),
+            rows: estimates.get(&listed.name).map(ToString::to_string),
+            columns: columns.remove(&listed.name).unwrap_or_default(),
         };
         Ok(Some(Self {
             tables: roots.iter().map(table).collect(),
@@ -98,17 +93,15 @@ impl OfferedCatalog {
         let columns: usize = all.iter().map(|table| table.columns.len()).sum();
         let table = |Table { name, columns, key, .. }: &Table| {
             let argument = expressible(&name.dotted());
-            let column = |column: &Column| {
-                build!(OfferedColumn {
-                    name: column.name.clone(),
-                    argument: with_column(&argument, &column.name),
-                    type_name: column.declared.clone(),
-                    is_key: key.contains(&column.name)
-                })
+            let column = |column: &Column| OfferedColumn {
+                name: column.name.clone(),
+                argument: with_column(&argument, &column.name),
+                type_name: column.declared.clone(),
+                is_key: key.contains(&column.name),
             };
             let captured = columns.iter().filter(|own| own.delivery != Delivery::Uncaptured);
             let columns = captured.map(column).collect();
-            build!(OfferedTable { name: name.dotted(), argument, columns })
+            OfferedTable { name: name.dotted(), argument, columns, ..Default::default() }
         };
         let tables = all.iter().map(table).collect();
         let origin = CatalogOrigin::Connector(form);

@@ -3,14 +3,13 @@
 use std::collections::BTreeMap;
 
 use highwater_api::topics::TopicList;
-use highwater_cdc::rules::internal::ReplacingWebhook;
+use highwater_cdc::rules::ReplacingWebhook;
 use highwater_connector::definitions::Detail;
 use highwater_pipeline_traits::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use highwater_pipeline_traits::error::{CommandError, Exit, listed};
 use highwater_pipeline_traits::kind::{DefinitionReader, REJECTED, Settings, setting};
 use highwater_pipeline_traits::remedy::{RETRY, Remedy};
-use highwater_pipeline_traits::selection::Narrowing;
-use highwater_pipeline_traits::selection::internal::{selectable_tables, with_present_names};
+use highwater_pipeline_traits::selection::{Narrowing, selectable_tables, with_present_names};
 use highwater_pipeline_traits::server::findings::prerequisites;
 use highwater_pipeline_traits::server::{Server, configs, fetch, url_flag};
 use highwater_pipeline_traits::text::shell_word;
@@ -26,11 +25,10 @@ use crate::model::selection::Lists;
 use crate::model::{Context, refused, settings_of};
 use crate::plan::changes::{Change, Changes, DestinationChange};
 use crate::plan::copies::overlap::refuse_overlap;
-use crate::plan::defaults;
-use crate::plan::described;
 use crate::plan::formats::refuse_unreadable;
 use crate::plan::names::{Catalog, Column, confirm};
 use crate::plan::wanted::{CLASS, WEBHOOK_SECRET, WEBHOOK_URL, Wanted, WantedPart};
+use crate::plan::{defaults, described};
 use crate::source::check_connector;
 use crate::source::plan::{EXCLUDED_TABLES, SourceConfigBuilder};
 

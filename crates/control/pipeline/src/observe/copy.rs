@@ -7,7 +7,6 @@ use highwater_pipeline_traits::connector::{
 };
 use highwater_pipeline_traits::endpoint::{Endpoint, TARGET_PASSWORD};
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::internal::{Client, InPlaceChange};
 use highwater_pipeline_traits::kind::{
     Draft, Needs, ReplicateOptions, Settings, Target, TargetKind,
 };
@@ -15,6 +14,7 @@ use highwater_pipeline_traits::operator::{Event, Operator};
 use highwater_pipeline_traits::remedy::Remedy;
 use highwater_pipeline_traits::server::Server;
 use highwater_pipeline_traits::text::plain;
+use highwater_pipeline_traits::{Client, InPlaceChange};
 use serde_json::{Map, Value, json};
 
 use super::checks::{Checks, with_login_remedy};
@@ -51,8 +51,7 @@ impl CheckedCopy {
         target.accept(&options)?;
 
         let needs = defaults::needs_of(Some(kind), &settings_of(&json!(options.sink_settings)));
-        let mut draft = Draft::default();
-        draft.options = options;
+        let draft = Draft { options, ..Default::default() };
         Ok(Self { draft, target, needs, source_settings: Map::new(), earlier_rules: Vec::new() })
     }
 

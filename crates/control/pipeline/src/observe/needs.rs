@@ -9,22 +9,20 @@
 
 use std::collections::BTreeSet;
 
-use highwater_cdc::rules::internal::{
-    LOB_MODE, ReplacingWebhook, catalog_with_omitted_lobs, omits_unchanged_lobs,
-};
 use highwater_cdc::rules::shape::{DestinationShape, ShapeSpec};
-use highwater_cdc::rules::{OldValues, Rules, SourceCatalog};
+use highwater_cdc::rules::{
+    LOB_MODE, OldValues, ReplacingWebhook, Rules, SourceCatalog, catalog_with_omitted_lobs,
+    omits_unchanged_lobs,
+};
 use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::kind::{Settings, setting};
-use highwater_pipeline_traits::selection::Narrowing;
-use highwater_pipeline_traits::selection::internal::{versions, with_present_names};
+use highwater_pipeline_traits::selection::{Narrowing, versions, with_present_names};
 use serde_json::json;
 
 use super::checks::Checks;
 use super::row_rules::new_rules;
 use crate::file::shape::WHERE;
-use crate::model::selection::Lists;
-use crate::model::selection::WEBHOOK_KEYS;
+use crate::model::selection::{Lists, WEBHOOK_KEYS};
 use crate::model::settings_of;
 use crate::plan::changes::{Change, Changes, DestinationChange};
 use crate::plan::events::{polled_filter_step, polled_key_warning};

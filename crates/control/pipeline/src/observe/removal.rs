@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use highwater_api::build;
 use highwater_api::lifecycle::PlanStep;
 use highwater_api::moves::{Certainty, MovePlan, MoveRequest};
 use highwater_pipeline_traits::error::{CommandError, Exit};
@@ -79,7 +78,7 @@ pub(crate) async fn count_undelivered(
 /// Plans a move to the end of the log. Unlike the sink's lag, that needs no running task.
 async fn undelivered(api: &dyn Server, sink: &str) -> Option<Undelivered> {
     let route = own_path(sink, "/offsets/plan");
-    let request = build!(MoveRequest { to: TRAIL_END.to_owned() });
+    let request = MoveRequest { to: TRAIL_END.to_owned(), ..Default::default() };
     let answer = tokio::time::timeout(COUNT_TIMEOUT, post::<MovePlan>(api, &route, &request)).await;
 
     let skipped = answer.ok()?.ok()?.skipped;

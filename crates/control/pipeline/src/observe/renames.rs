@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use highwater_cdc::internal::TableRenames;
+use highwater_cdc::TableRenames;
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::selection::internal::described_renames;
+use highwater_pipeline_traits::selection::described_renames;
 use highwater_pipeline_traits::server::Server;
 
 use crate::model::selection::{Lists, missing_from};

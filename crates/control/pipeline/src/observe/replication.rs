@@ -4,13 +4,13 @@
 use highwater_connector::FindingCause;
 use highwater_pipeline_traits::connector::PASSWORD;
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::internal::{Client, ConnectorState};
 use highwater_pipeline_traits::kind::{Draft, Kinds, REJECTED, ReplicateOptions, name_taken};
 use highwater_pipeline_traits::operator::{Event, Operator};
 use highwater_pipeline_traits::remedy::Remedy;
 use highwater_pipeline_traits::server::Server;
 use highwater_pipeline_traits::server::configs::changed_keys;
 use highwater_pipeline_traits::text::plain;
+use highwater_pipeline_traits::{Client, ConnectorState};
 use serde_json::{Value, json};
 
 use super::command::{keep_valid_login, require_whole_rows};

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::internal::{Client, table_topics};
 use highwater_pipeline_traits::server::tables::described_tables;
+use highwater_pipeline_traits::{Client, table_topics};
 
 use crate::model::pipeline::{ObservedPipelines, attributes, discover, readers, source_topics};
 use crate::model::{Context, StoredConnector};

@@ -6,12 +6,12 @@ use highwater_cdc::settings::{signals_topic, state_topic};
 use highwater_connector::{Routing, schema_topic};
 use highwater_pipeline_traits::connector::Connector;
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::internal::{
+use highwater_pipeline_traits::kind::Settings;
+use highwater_pipeline_traits::server::Server;
+use highwater_pipeline_traits::{
     Client, KeepReason, LogInspector, TopicClaims, TopicRole, TopicUser, TopicVerdicts, Topology,
     judge_topics, refusal_of, table_topics,
 };
-use highwater_pipeline_traits::kind::Settings;
-use highwater_pipeline_traits::server::Server;
 
 use crate::membership::sink_group;
 use crate::model::pipeline::{ObservedPipelines, Pipeline, definition, prefix_of};

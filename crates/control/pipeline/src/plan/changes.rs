@@ -5,14 +5,15 @@
 
 use std::collections::BTreeSet;
 
-use highwater_cdc::internal::TableRenames;
+use highwater_cdc::TableRenames;
 use highwater_cdc::rules::shape::{self, ShapeSpec};
 use highwater_cdc::schema::FOLLOW_IDS_KEY;
 use highwater_connector::{UrlForm, mask_url_passwords, patterns};
 use highwater_pipeline_traits::connector::PASSWORD;
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::kind::internal::{DOCUMENTS, DocumentOutline};
-use highwater_pipeline_traits::kind::{SchemaLevel, Settings, SinkMatch, setting};
+use highwater_pipeline_traits::kind::{
+    DOCUMENTS, DocumentOutline, SchemaLevel, Settings, SinkMatch, setting,
+};
 use highwater_pipeline_traits::selection::selected;
 use highwater_pipeline_traits::text::shell_word;
 use highwater_verify::Listed;

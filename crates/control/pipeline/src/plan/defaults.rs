@@ -5,7 +5,7 @@ use highwater_cdc::schema::{FOLLOW_IDS_KEY, NEED_EVENTS_KEY};
 use highwater_connector::UrlForm;
 use highwater_pipeline_traits::connector::is_set;
 use highwater_pipeline_traits::kind::{Draft, Needs, Settings, TargetKind, setting};
-use highwater_pipeline_traits::selection::internal::EXTENSION_TABLES;
+use highwater_pipeline_traits::selection::EXTENSION_TABLES;
 use highwater_pipeline_traits::text::plain;
 use highwater_verify::Engine;
 use serde_json::{Map, Value};
@@ -187,8 +187,8 @@ mod tests {
     #[test]
     fn only_a_new_copy_that_needs_each_row_once_changes_a_default_order() {
         let order_for = |needs, draft: &Draft| for_added_copy(needs, draft).remove(READ_ORDER);
-        let mut draft = Draft::default();
-        draft.source_config = json!({ READ_ORDER: "auto" });
+        let mut draft =
+            Draft { source_config: json!({ READ_ORDER: "auto" }), ..Default::default() };
         assert_eq!(order_for(Needs::of_consumer(), &draft), Some("key".into()));
         assert_eq!(order_for(Needs::default(), &draft), None);
 

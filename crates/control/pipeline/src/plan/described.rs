@@ -269,12 +269,13 @@ mod tests {
     fn a_name_must_apply_to_everything_that_it_seems_to_name() {
         let table = |container: Option<&str>, name: &str| {
             let column = |name: &str| {
-                let mut column = Column::default();
-                column.name = name.to_owned();
-                column
+                let column = Column { name: name.to_owned(), ..Default::default() };
+                Column { name: name.to_owned(), ..Default::default() }
             };
-            let mut table = Table::default();
-            table.name = TableName::new(container.map(str::to_owned), "HR", name);
+            let mut table = Table {
+                name: TableName::new(container.map(str::to_owned), "HR", name),
+                ..Default::default()
+            };
             (table.columns, table.key) = (["ID", "PAY"].map(column).into(), vec!["ID".to_owned()]);
             table
         };

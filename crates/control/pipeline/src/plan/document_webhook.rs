@@ -4,7 +4,7 @@
 //! a store, which is the kind of copy that those use. Its store URL is the webhook's URL after `webhook:`.
 
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::kind::internal::DOCUMENTS;
+use highwater_pipeline_traits::kind::DOCUMENTS;
 use serde_json::Value;
 
 use crate::file::{DestinationSpec, PipelineSpec};

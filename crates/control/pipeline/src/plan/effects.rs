@@ -5,12 +5,11 @@
 
 use std::collections::BTreeSet;
 
-use highwater_api::build;
 use highwater_api::lifecycle::{Effect, PipelinePlan, PlanState, PlanStep};
-use highwater_cdc::decode::internal::JournalField;
+use highwater_cdc::decode::JournalField;
 use highwater_cdc::rules::Rules;
 use highwater_connector::{name_pattern, patterns};
-use highwater_http_sink::internal::COLLECTION_REMEDY;
+use highwater_http_sink::COLLECTION_REMEDY;
 use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::kind::{SchemaLevel, Settings, origin, setting};
 use highwater_pipeline_traits::text::safe;
@@ -78,20 +77,21 @@ pub(crate) struct Effects {
 }
 
 pub(crate) fn step(effect: Effect, part: &str, names: Vec<String>, sentence: String) -> PlanStep {
-    build!(PlanStep { effect, part: part.to_owned(), names, sentence: safe(sentence) })
+    PlanStep { effect, part: part.to_owned(), names, sentence: safe(sentence) }
 }
 
 /// Returns a plan that has not run.
 pub(crate) fn planned(name: &str, steps: Vec<PlanStep>) -> PipelinePlan {
     let risky = steps.iter().filter(|step| step.effect.needs_consent());
     let risky: Vec<_> = risky.map(|step| json!([step.effect, step.part, step.names])).collect();
-    build!(PipelinePlan {
+    PipelinePlan {
         name: name.to_owned(),
         state: PlanState::Planned,
         needs_consent: !risky.is_empty(),
         hash: digest_of(&json!([name, risky])),
         steps,
-    })
+        ..Default::default()
+    }
 }
 
 /// The tables that one part gains and loses.

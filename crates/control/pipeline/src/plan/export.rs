@@ -6,12 +6,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_api::build;
-use highwater_cdc::defaults;
-use highwater_cdc::internal::DROPPED_EXCLUSIONS;
 use highwater_cdc::rules::events::SIMPLE;
-use highwater_cdc::rules::events::outbox::{self, message::PREFIXES_KEY};
+use highwater_cdc::rules::events::outbox::message::PREFIXES_KEY;
+use highwater_cdc::rules::events::outbox::{self};
 use highwater_cdc::schema::{FOLLOW_IDS_KEY, NEED_EVENTS_KEY};
+use highwater_cdc::{DROPPED_EXCLUSIONS, defaults};
 use highwater_connector::{UrlForm, mask_url_passwords, patterns, url_passwords};
 use highwater_pipeline_traits::connector::PASSWORD;
 use highwater_pipeline_traits::endpoint::Endpoint;
@@ -333,7 +332,10 @@ impl Exporter<'_> {
     /// Returns the URL that a copy's file has written with references, if it still names that target.
     fn written_url(&self, kind: &dyn TargetKind, stored: &StoredConnector) -> Option<&String> {
         let written = self.urls.get(&stored.name)?;
-        let request = build!(DestinationRequest { url: resolve_url(self.context, written).ok()? });
+        let request = DestinationRequest {
+            url: resolve_url(self.context, written).ok()?,
+            ..Default::default()
+        };
         let wanted = kind.admit(&request, self.context.allowed_paths).ok()?.url;
         // The user may have been rotated.
         let resolved = self.context.platform.resolve(&stored.config);

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 
 use highwater_connector::UrlForm;
+use highwater_pipeline_traits::InPlaceChange;
 use highwater_pipeline_traits::connector::PASSWORD;
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::internal::InPlaceChange;
 use highwater_pipeline_traits::kind::Settings;
 use highwater_pipeline_traits::operator::Operator;
 use highwater_pipeline_traits::text::shell_word;

@@ -3,7 +3,6 @@
 //! Only the entries of the changed names are touched. Another entry may hide a renamed column, or
 //! match tables that do not exist yet.
 
-use highwater_api::build;
 use highwater_api::pipeline_edits::{SelectableColumn, SelectableTable, SelectionEdit};
 use highwater_api::pipelines::{OfferedColumn, OfferedTable};
 use highwater_cdc::filter::Patterns;
@@ -46,20 +45,18 @@ impl Picker<'_> {
         let excluded = self.matcher(PickedList::Table, &selection.exclude_tables);
         let hidden = self.matcher(PickedList::Column, &selection.exclude_columns);
         let table = |OfferedTable { name, columns, .. }: &OfferedTable| {
-            let column = |column: &OfferedColumn| {
-                build!(SelectableColumn {
-                    name: column.name.clone(),
-                    type_name: column.type_name.clone(),
-                    is_key: column.is_key,
-                    is_selected: !hidden.matches(&format!("{name}.{}", column.name))
-                })
+            let column = |column: &OfferedColumn| SelectableColumn {
+                name: column.name.clone(),
+                type_name: column.type_name.clone(),
+                is_key: column.is_key,
+                is_selected: !hidden.matches(&format!("{name}.{}", column.name)),
             };
-            build!(SelectableTable {
+            SelectableTable {
                 name: name.clone(),
                 is_selected: (selection.tables.is_empty() || included.matches(name))
                     && !excluded.matches(name),
-                columns: columns.iter().map(column).collect()
-            })
+                columns: columns.iter().map(column).collect(),
+            }
         };
         self.tables.iter().map(table).collect()
     }
@@ -166,12 +163,18 @@ mod tests {
         let form = crate::source::tests::kinds().source(url).unwrap();
         let spelling = Spelling::new(form, "shop", url, &|_| None);
         let table = |name: &str| {
-            let column = build!(OfferedColumn {
+            let column = OfferedColumn {
                 name: "card".to_owned(),
-                argument: format!("public.{name}.card")
-            });
+                argument: format!("public.{name}.card"),
+                ..Default::default()
+            };
             let name = format!("public.{name}");
-            build!(OfferedTable { argument: name.clone(), name, columns: vec![column] })
+            OfferedTable {
+                argument: name.clone(),
+                name,
+                columns: vec![column],
+                ..Default::default()
+            }
         };
         let tables = ["a", "b", "c", "C"].map(table);
         let [tables_list, exclude_tables, exclude_columns] =
@@ -182,13 +185,13 @@ mod tests {
     }
 
     fn without(table: &str) -> SelectionEdit {
-        build!(SelectionEdit { remove_tables: vec![format!("public.{table}")] })
+        SelectionEdit { remove_tables: vec![format!("public.{table}")], ..Default::default() }
     }
 
     #[test]
     fn a_tick_changes_only_its_own_entry() {
         let card = ["public.a".to_owned(), "card".to_owned()];
-        let reveal = build!(SelectionEdit { add_columns: vec![card] });
+        let reveal = SelectionEdit { add_columns: vec![card], ..Default::default() };
         assert_eq!(
             edited([&[], &[], &["a.card", "a.renamed"]], &reveal).unwrap()[2],
             ["a.renamed"]
@@ -203,8 +206,11 @@ mod tests {
     #[test]
     fn an_optional_column_is_added_by_name_and_revealed_by_its_tick() {
         let column = |name: &str| vec![["public.a".to_owned(), name.to_owned()]];
-        let edit =
-            build!(SelectionEdit { add_columns: column("card"), remove_columns: column("pin?") });
+        let edit = SelectionEdit {
+            add_columns: column("card"),
+            remove_columns: column("pin?"),
+            ..Default::default()
+        };
         let lists = edited([&[], &[], &["a.card?", "b.later?"]], &edit).unwrap();
         assert_eq!(lists[2], ["b.later?", "public.a.pin?"]);
     }

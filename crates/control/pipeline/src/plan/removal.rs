@@ -1,7 +1,7 @@
 //! Plans the removal of a pipeline or of one of its destinations. No I/O.
 
 use highwater_api::lifecycle::{Effect, PlanStep};
-use highwater_pipeline_traits::internal::TopicVerdicts;
+use highwater_pipeline_traits::TopicVerdicts;
 use highwater_pipeline_traits::text::safe;
 use highwater_pipeline_traits::units::grouped;
 

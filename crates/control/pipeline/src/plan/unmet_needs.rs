@@ -3,8 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use highwater_cdc::rules::OldValues;
-use highwater_cdc::rules::internal::{LOB_MODE, omits_unchanged_lobs};
+use highwater_cdc::rules::{LOB_MODE, OldValues, omits_unchanged_lobs};
 use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::kind::{Settings, setting};
 use highwater_pipeline_traits::remedy;

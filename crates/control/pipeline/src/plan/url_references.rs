@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 
-use highwater_api::build;
 use highwater_connector::{AllowedPaths, Problem, UrlForm, mask_connection_string, url_passwords};
 use highwater_database::{ConnectionSettings, DatabaseUrl};
 use highwater_pipeline_traits::connector::PASSWORD;
@@ -126,7 +125,7 @@ pub fn referenced_login(
 ) -> Result<Settings, String> {
     let Ok(form) = kinds.source(url) else {
         // Only a destination's own code knows the keys of its address.
-        let request = build!(DestinationRequest { url: url.to_owned() });
+        let request = DestinationRequest { url: url.to_owned(), ..Default::default() };
         let login = kinds.target(url).and_then(|kind| kind.admit(&request, allowed));
         let password = login.map_err(|error| error.what)?.variables.remove(TARGET_PASSWORD);
         let password = password.ok_or("the value is not a database's URL")?;

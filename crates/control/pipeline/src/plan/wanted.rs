@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_api::build;
 use highwater_cdc::rules::events::SIMPLE;
-use highwater_cdc::rules::events::outbox::{self, message::PREFIXES_KEY};
+use highwater_cdc::rules::events::outbox::message::PREFIXES_KEY;
+use highwater_cdc::rules::events::outbox::{self};
 use highwater_cdc::rules::shape::{self, mask_key_id};
 use highwater_connector::{RECOVERY_POLICY, UrlForm};
 use highwater_pipeline_traits::connector::PASSWORD;
@@ -36,8 +36,7 @@ use crate::model::selection::{STREAM_KEYS, WEBHOOK_KEYS, list_keys, to_lists, to
 use crate::source::DEFAULT_POLICY;
 use crate::source::plan::{MAX_NAME, SourceConfigBuilder, SourceRequest, name_for};
 use crate::source::spelling::Spelling;
-use crate::webhook::{Address, WEBHOOK_BODY};
-use crate::webhook::{NOT_FOUND_KEY, NOT_FOUND_MS};
+use crate::webhook::{Address, NOT_FOUND_KEY, NOT_FOUND_MS, WEBHOOK_BODY};
 pub(crate) use crate::webhook::{WEBHOOK_MODE, WEBHOOK_SECRET, WEBHOOK_URL};
 
 pub(crate) const CLASS: &str = "connector.class";
@@ -526,7 +525,7 @@ impl<'a> SettingsDeriver<'a, '_> {
         let written = spec.part.url.clone().unwrap_or_default();
         let located = |error| self.spec.locate(written.line, error);
         let kind = self.context.kinds.target(url).map_err(located)?;
-        let request = build!(DestinationRequest { url: url.clone() });
+        let request = DestinationRequest { url: url.clone(), ..Default::default() };
         let login = kind.admit(&request, self.context.allowed_paths).map_err(located)?;
         login.report_warnings(self.context.api.operator());
         *url = login.url;

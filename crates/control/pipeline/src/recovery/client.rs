@@ -2,17 +2,16 @@
 
 use std::time::Duration;
 
-use highwater_api::build;
 use highwater_api::lifecycle::{
     Effect, PipelinePlan, PipelineStatus, PlanState, PlanStep, RecoverRequest,
 };
 use highwater_pipeline_traits::error::{CommandError, Exit};
-use highwater_pipeline_traits::internal::{Client, ConnectorState};
 use highwater_pipeline_traits::kind::REJECTED;
 use highwater_pipeline_traits::server::status::telling;
 use highwater_pipeline_traits::server::watch::Watch;
 use highwater_pipeline_traits::server::{Server, fetch, post};
 use highwater_pipeline_traits::text::safe;
+use highwater_pipeline_traits::{Client, ConnectorState};
 
 use super::steps::source_reached;
 use super::{AUTOMATIC, Result};
@@ -28,7 +27,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const MAX_PLANS: usize = 4;
 
 /// A pipeline whose copies have caught up.
-#[non_exhaustive]
 pub struct Recovered {
     /// The pipeline's name.
     pub name: String,
@@ -49,7 +47,7 @@ pub async fn recover_and_wait(
     show: &dyn Fn(&PipelinePlan) -> Result<()>,
 ) -> Result<Recovered> {
     let path = route(name, "recover");
-    let mut request = build!(RecoverRequest { retry: true });
+    let mut request = RecoverRequest { retry: true, ..Default::default() };
     let mut plans = Vec::new();
     // The error that ended the last wait. It is returned unless the server has a recovery for it.
     let mut wait_error = None;

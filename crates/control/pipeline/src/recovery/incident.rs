@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use highwater_api::build;
 use highwater_api::moves::{MovePlan, MovePosition, MoveRequest};
 use highwater_connector::{LostPosition, SourceOffset};
-use highwater_pipeline_traits::internal::{Client, ConnectorState, ConnectorStatus};
 use highwater_pipeline_traits::server::watch::Watch;
 use highwater_pipeline_traits::server::{Server, own_path, post};
+use highwater_pipeline_traits::{Client, ConnectorState, ConnectorStatus};
 use serde_json::json;
 
 use super::policy::{Policy, policy_of};
@@ -107,7 +106,7 @@ impl Incident {
 
 /// Returns true if a sink's offset precedes the oldest record. Planning a move changes nothing.
 async fn is_before_trail(api: &dyn Server, sink: &str) -> Result<bool> {
-    let oldest = build!(MoveRequest { to: "1970-01-01T00:00:00Z".to_owned() });
+    let oldest = MoveRequest { to: "1970-01-01T00:00:00Z".to_owned(), ..Default::default() };
     let plan: MovePlan = post(api, &own_path(sink, "/offsets/plan"), &oldest).await?;
     let offset = |side: MovePosition| number(side.offset?.get("kafka_offset")?);
     Ok(offset(plan.from).zip(offset(plan.to)).is_some_and(|(stored, oldest)| stored < oldest))

@@ -22,8 +22,8 @@ mod takeover;
 mod tests;
 
 use highwater_api::lifecycle::{Effect, Phase, PipelinePlan, PlanState, RecoverRequest};
+use highwater_pipeline_traits::Client;
 use highwater_pipeline_traits::error::{CommandError, Exit};
-use highwater_pipeline_traits::internal::Client;
 use highwater_pipeline_traits::server::url_flag;
 use highwater_pipeline_traits::text::shell_word;
 use serde_json::json;
@@ -35,8 +35,7 @@ use crate::model::pipeline::{ObservedPipelines, Pipeline};
 use crate::model::record::{BACKGROUND_UPDATE, Record, digest_of};
 use crate::model::recovery::{Failure, Recovery, Stage};
 use crate::model::{Context, refused};
-use crate::plan::effects::planned;
-use crate::plan::effects::step;
+use crate::plan::effects::{planned, step};
 
 pub use client::{Recovered, record_rules, recover_and_wait, wait_for_automatic};
 pub(crate) use pause::interrupt;

@@ -7,8 +7,8 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use highwater_pipeline_traits::ConnectorState;
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::internal::ConnectorState;
 use highwater_pipeline_traits::operator::Operator;
 use highwater_pipeline_traits::server::{Server, url_flag};
 use highwater_pipeline_traits::text::shell_word;

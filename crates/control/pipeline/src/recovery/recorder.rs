@@ -11,10 +11,10 @@ use std::time::Duration;
 use highwater_api::lifecycle::Phase;
 use highwater_connector::RECOVERY_POLICY;
 use highwater_pipeline_traits::error::{CommandError, Exit, listed};
-use highwater_pipeline_traits::internal::{Client, ConnectorState};
 use highwater_pipeline_traits::kind::setting;
 use highwater_pipeline_traits::remedy::RETRY;
-use highwater_pipeline_traits::selection::internal::versions_of_existing;
+use highwater_pipeline_traits::selection::versions_of_existing;
+use highwater_pipeline_traits::{Client, ConnectorState};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 

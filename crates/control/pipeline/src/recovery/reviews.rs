@@ -12,7 +12,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_cdc::rules::internal::ReviewedNames;
+use highwater_cdc::rules::ReviewedNames;
 use highwater_pipeline_traits::text::safe;
 
 use super::rules::Rules;

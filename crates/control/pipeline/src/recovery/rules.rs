@@ -6,11 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use highwater_cdc::filter::Patterns;
-use highwater_cdc::filter::internal::as_required;
-use highwater_cdc::rules::internal::{ReviewedNames, ReviewedTable};
+use highwater_cdc::filter::{Patterns, as_required};
 use highwater_cdc::rules::shape::{DestinationShape, ShapeSpec};
-use highwater_cdc::rules::{Lineage, shape};
+use highwater_cdc::rules::{Lineage, ReviewedNames, ReviewedTable, shape};
 use highwater_connector::{TableDescription, UrlForm, name_pattern, patterns, wildcard_pattern};
 use highwater_pipeline_traits::kind::{Settings, setting};
 use serde::{Deserialize, Serialize};

@@ -1,12 +1,11 @@
 //! Runs the stages of a stored recovery, on the leader.
 
-use highwater_api::build;
 use highwater_api::moves::{MoveApproval, MovePlan, MoveRequest, MoveResult};
 use highwater_api::topics::SourceTables;
 use highwater_pipeline_traits::error::{CommandError, Exit};
-use highwater_pipeline_traits::internal::{Client, if_found};
 use highwater_pipeline_traits::server::tables::request_snapshots;
 use highwater_pipeline_traits::server::{Server, configs, fetch, own_path, post, watch};
+use highwater_pipeline_traits::{Client, if_found};
 use http::Method;
 use serde_json::{Map, Value, json};
 
@@ -160,7 +159,7 @@ async fn move_sink(api: &dyn Server, sink: &str, to: &str, recovery: &Recovery) 
 
 /// Moves a connector's position, and leaves the connector stopped.
 async fn move_to(api: &dyn Server, name: &str, to: &str, recovery: &Recovery) -> Result<()> {
-    let request = build!(MoveRequest { to: to.to_owned() });
+    let request = MoveRequest { to: to.to_owned(), ..Default::default() };
     let plan: MovePlan = post(api, &own_path(name, "/offsets/plan"), &request).await?;
     if let Some(refusal) = plan.refused.map(|error| error.details()) {
         return Err(CommandError::unchanged(Exit::Refused, &refusal.code, refusal.what)
@@ -169,13 +168,14 @@ async fn move_to(api: &dyn Server, name: &str, to: &str, recovery: &Recovery) ->
 
     let cause =
         if recovery.is_automatic { "automatic recovery" } else { "highwater pipeline recover" };
-    let approval = build!(MoveApproval {
+    let approval = MoveApproval {
         to: request.to,
         hash: plan.hash.unwrap_or_default(),
         reason: format!("{cause}: {}", recovery.code),
         allow_skip: plan.needs.allow_skip,
         automatic: recovery.is_automatic,
-    });
+        ..Default::default()
+    };
     post::<MoveResult>(api, &own_path(name, "/offsets/apply"), &approval).await.map(drop)
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use highwater_api::lifecycle::Phase;
-use highwater_pipeline_traits::internal::{Client, if_found};
+use highwater_pipeline_traits::{Client, if_found};
 use serde_json::Value;
 use tokio::time::{Instant, MissedTickBehavior};
 

@@ -6,8 +6,8 @@
 
 use highwater_api::lifecycle::{Effect, FileRequest, PipelinePlan, PlanStep};
 use highwater_connector::LostPosition;
+use highwater_pipeline_traits::Client;
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::internal::Client;
 use highwater_pipeline_traits::kind::{Kinds, rejected, setting};
 use highwater_pipeline_traits::server::{Server, post};
 use highwater_pipeline_traits::text::safe;
@@ -46,7 +46,6 @@ const RECORD: &str = "rules";
 
 /// The operator's answers to a takeover.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct Consent {
     /// Whether the pipeline is set up again without a question.
     pub yes: bool,

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use highwater_api::build;
 use highwater_api::repair::{RepairMethod, TableRepair};
 use highwater_cdc::repair::Repair;
 use highwater_connector::SourceKind;
@@ -252,7 +251,7 @@ impl RepairChoice {
         {
             sentence += &format!(" Its extra rows stay, because {reason}.");
         }
-        build!(TableRepair { table, method, removes, sentence })
+        TableRepair { table, method, removes, sentence }
     }
 
     /// Returns the requests for one captured table, each built on a new `whole` one. `is_partition`

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use highwater_pipeline_traits::kind::internal::DocumentOutline;
+use highwater_pipeline_traits::kind::DocumentOutline;
 use highwater_pipeline_traits::selection::qualified;
 use highwater_verify::TableReport;
 

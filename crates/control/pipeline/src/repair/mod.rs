@@ -16,19 +16,16 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use highwater_api::build;
 use highwater_api::repair::{RepairMethod, TableRepair};
 use highwater_cdc::repair::Repair;
-use highwater_connector::remedy::Action;
-use highwater_connector::remedy::internal::DISCARDS;
+use highwater_connector::remedy::{Action, DISCARDS};
 use highwater_pipeline_traits::endpoint::STATEMENT_TIMEOUT;
 use highwater_pipeline_traits::error::{CommandError, Exit};
-use highwater_pipeline_traits::internal::{Client, ConnectorState};
-use highwater_pipeline_traits::kind::internal::DocumentOutline;
+use highwater_pipeline_traits::kind::DocumentOutline;
 use highwater_pipeline_traits::selection::{Narrowing, qualified};
 use highwater_pipeline_traits::text::{safe, shell_word};
-use highwater_verify::internal::shaped_key;
-use highwater_verify::{Database, TableReport};
+use highwater_pipeline_traits::{Client, ConnectorState};
+use highwater_verify::{Database, TableReport, shaped_key};
 
 use self::choice::{ListedRows, RepairChoice, RowReads, TableCircumstances, choose, needs_repair};
 use self::documents::tables_of_differing_members;
@@ -39,13 +36,8 @@ use crate::verify::advice::{advice, may_hide_rows, obstacle};
 pub(crate) use crate::verify::pipeline::rebuild_tables;
 use crate::verify::stops::table_stops;
 use crate::waiting::halted;
-
-/// Items for Highwater's other crates. They can change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use super::rebuild::check_rebuild;
-    pub use super::recheck::{is_by_key, recheck_repaired};
-}
+pub use rebuild::check_rebuild;
+pub use recheck::{is_by_key, recheck_repaired};
 
 /// The error code for a repair that the pipeline's state or settings do not allow.
 pub const REFUSED: &str = "REPAIR_REFUSED";
@@ -237,13 +229,13 @@ impl Plan {
     fn add_nested(&mut self, observation: &Observation, table: &str) {
         self.requests.insert(table.to_owned(), VecDeque::from([observation.repair_of(table)]));
         self.tables.retain(|step| step.table != table);
-        self.tables.push(build!(TableRepair {
+        self.tables.push(TableRepair {
             table: table.to_owned(),
             method: RepairMethod::Table,
             removes: true,
             sentence: "Read the whole table again, because its rows in documents differ."
-                .to_owned()
-        }));
+                .to_owned(),
+        });
     }
 
     /// Takes the requests in their order, in batches with one request for each of `limit` tables.

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use highwater_api::target::{SinkTarget, TableState};
+use highwater_pipeline_traits::Client;
 use highwater_pipeline_traits::endpoint::STATEMENT_TIMEOUT;
 use highwater_pipeline_traits::error::{CommandError, Exit};
-use highwater_pipeline_traits::internal::Client;
 use highwater_pipeline_traits::server::{fetch, own_path};
 use highwater_verify::{Database, TableName, TableReport};
 
@@ -90,7 +90,6 @@ fn stale_tables(report: SinkTarget) -> Result<BTreeSet<String>, CommandError> {
 
 #[cfg(test)]
 mod tests {
-    use highwater_api::build;
     use highwater_api::problem::ErrorObject;
     use highwater_api::target::TargetFeed;
 
@@ -98,7 +97,10 @@ mod tests {
 
     #[test]
     fn a_report_without_progress_does_not_prove_that_no_table_is_stale() {
-        let report = |error| build!(SinkTarget { feeds: vec![build!(TargetFeed { error })] });
+        let report = |error| SinkTarget {
+            feeds: vec![TargetFeed { error, ..Default::default() }],
+            ..Default::default()
+        };
         assert_eq!(stale_tables(report(None)).unwrap(), BTreeSet::new());
 
         let cause = CommandError::new(Exit::Failed, "KAFKA_UNREACHABLE", "the log is busy");

@@ -203,7 +203,6 @@ impl FirstCopy {
 
 #[cfg(test)]
 mod tests {
-    use highwater_api::build;
 
     use super::*;
 
@@ -227,12 +226,11 @@ mod tests {
     #[test]
     fn each_table_is_reported_once_with_its_result() {
         let mut copy = FirstCopy::new(None);
-        let entry = |table: &str, state: &str| {
-            build!(TableSnapshot {
-                table: table.to_owned(),
-                state: state.into(),
-                rows: Some("1200".to_owned())
-            })
+        let entry = |table: &str, state: &str| TableSnapshot {
+            table: table.to_owned(),
+            state: state.into(),
+            rows: Some("1200".to_owned()),
+            ..Default::default()
         };
         assert!(
             copy.observe(&[entry("a", "waiting"), entry("b", "reading"), entry("c", "waiting")])

@@ -6,7 +6,7 @@ mod first_copy;
 mod progress;
 
 use highwater_connector::UrlForm;
-use highwater_database::internal::reusing_sessions;
+use highwater_database::reusing_sessions;
 use highwater_pipeline_traits::connector::Connectors;
 use highwater_pipeline_traits::endpoint::Endpoint;
 use highwater_pipeline_traits::error::CommandError;

@@ -4,9 +4,9 @@ use std::collections::HashSet;
 
 use highwater_api::overview::ConnectorOverview;
 use highwater_api::snapshots::{SnapshotProgress, SnapshotState};
+use highwater_pipeline_traits::Client;
 use highwater_pipeline_traits::connector::Connectors;
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::internal::Client;
 use highwater_pipeline_traits::server::status::warnings;
 use highwater_pipeline_traits::server::watch::Watch;
 use highwater_pipeline_traits::server::{Server, fetch, own_path};

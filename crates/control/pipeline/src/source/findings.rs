@@ -8,7 +8,7 @@ use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::operator::Operator;
 use highwater_pipeline_traits::remedy;
 use highwater_pipeline_traits::remedy::{Choice, RETRY, Remedy};
-use highwater_pipeline_traits::selection::internal::EXTENSION_TABLES;
+use highwater_pipeline_traits::selection::EXTENSION_TABLES;
 use highwater_pipeline_traits::server::findings::{prerequisites, prerequisites_and_warnings};
 use highwater_pipeline_traits::text::{or_dash, plain, safe};
 use serde::Deserialize;

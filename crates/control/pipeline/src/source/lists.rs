@@ -1,6 +1,6 @@
 //! Combines a request's include and exclude lists with those of an existing connector. No I/O.
 
-use highwater_cdc::filter::internal::as_required;
+use highwater_cdc::filter::as_required;
 use highwater_connector::patterns;
 use highwater_pipeline_traits::text::safe;
 

@@ -17,15 +17,14 @@ pub(crate) mod tests;
 use std::collections::HashSet;
 
 use highwater_connector::RECOVERY_POLICY;
+use highwater_pipeline_traits::Client;
 use highwater_pipeline_traits::connector::PASSWORD;
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::internal::Client;
 use highwater_pipeline_traits::operator::{Event, Operator};
 use highwater_pipeline_traits::remedy::{RETRY, Remedy};
-use highwater_pipeline_traits::server::Server;
-use highwater_pipeline_traits::server::configs;
 use highwater_pipeline_traits::server::status::warnings;
 use highwater_pipeline_traits::server::watch::Watch;
+use highwater_pipeline_traits::server::{Server, configs};
 use highwater_pipeline_traits::text::plain;
 use serde_json::Value;
 
@@ -34,12 +33,7 @@ use self::plan::{EXCLUDED_COLUMNS, SourceConfigBuilder};
 
 pub(crate) use findings::is_login_refused;
 pub use plan::SourceRequest;
-
-/// Items for Highwater's other crates. They can change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use super::replica_identity::{consents_to_identity, may_lack_identity};
-}
+pub use replica_identity::{consents_to_identity, may_lack_identity};
 
 /// The value of `recovery.policy` that a new pipeline gets.
 pub(crate) const DEFAULT_POLICY: &str = "safe";

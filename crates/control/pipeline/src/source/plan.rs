@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_cdc::filter::internal::{as_required, is_optional_column};
+use highwater_cdc::filter::{as_required, is_optional_column};
 use highwater_connector::{UrlForm, UrlSettings, patterns};
 use highwater_database::{unwrapped_url, url_scheme};
 use highwater_pipeline_traits::endpoint::invalid_url;
@@ -29,7 +29,6 @@ pub(crate) const MAX_NAME: usize = 32;
 
 /// The operator's description of a source. It has no `Debug`, because the URL can hold a password.
 #[derive(Clone, Default)]
-#[non_exhaustive]
 pub struct SourceRequest {
     /// The database's URL.
     pub url: String,

@@ -1,7 +1,7 @@
 //! Converts the names of tables and columns, as flags and files spell them, into a connector's
 //! regular expressions. No I/O.
 
-use highwater_cdc::filter::internal::optional_column;
+use highwater_cdc::filter::optional_column;
 use highwater_connector::{UrlForm, wildcard_pattern};
 use highwater_pipeline_traits::endpoint::Endpoint;
 

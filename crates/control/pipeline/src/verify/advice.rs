@@ -1,7 +1,7 @@
 //! Chooses the advice for tables that differ. No I/O.
 
 use highwater_connector::SnapshotGap;
-use highwater_connector::remedy::internal::DISCARDS;
+use highwater_connector::remedy::DISCARDS;
 use highwater_pipeline_traits::connector::{Connector, Pipeline};
 use highwater_pipeline_traits::selection::{qualified, selected};
 use highwater_pipeline_traits::text::shell_word;

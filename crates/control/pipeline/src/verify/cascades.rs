@@ -5,9 +5,9 @@
 
 use std::collections::BTreeSet;
 
-use highwater_cdc::internal::PENDING_CASCADES_FACT;
+use highwater_cdc::PENDING_CASCADES_FACT;
+use highwater_pipeline_traits::Client;
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::internal::Client;
 use highwater_pipeline_traits::server::Server;
 
 /// Returns the tables' qualified names in the source.

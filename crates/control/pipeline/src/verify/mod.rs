@@ -18,17 +18,17 @@ use std::time::Duration;
 
 use highwater_api::topics;
 use highwater_connector::UrlForm;
+use highwater_pipeline_traits::Client;
 use highwater_pipeline_traits::connector::{Pipeline, is_history};
 use highwater_pipeline_traits::error::{CommandError, Exit};
-use highwater_pipeline_traits::internal::Client;
 use highwater_pipeline_traits::kind::{
     Comparison, INCOMPLETE, Kinds, SourceTables, VerifyOptions, recheck_for,
 };
 use highwater_pipeline_traits::operator::Operator;
-use highwater_pipeline_traits::selection::internal::{
-    EXTENSION_TABLES, omitted_extension_tables, with_present_names,
+use highwater_pipeline_traits::selection::{
+    EXTENSION_TABLES, narrow_comparison, omitted_extension_tables, qualified, selected,
+    with_present_names,
 };
-use highwater_pipeline_traits::selection::{narrow_comparison, qualified, selected};
 use highwater_pipeline_traits::server::{Server, fetch, own_path};
 use highwater_pipeline_traits::text::safe;
 use highwater_verify::{CopyOptions, Database, Listed, Options};

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use highwater_api::build;
 use highwater_api::lifecycle::{PartStatus, PipelineStatus};
 use highwater_api::repair::{
     RebuildRequest, RebuildStatus, RepairMethod, RepairPlan, RepairRequest, TableRepair,
@@ -12,11 +11,11 @@ use highwater_api::verify::{
     ComparedTable, FinishedComparison, VerifyRequest, VerifyStage, VerifyState, VerifyStatus,
 };
 use highwater_pipeline_traits::error::{CommandError, Exit};
-use highwater_pipeline_traits::internal::{Client, if_found};
 use highwater_pipeline_traits::kind::INCOMPLETE;
 use highwater_pipeline_traits::server::{Server, fetch, own_path, post};
 use highwater_pipeline_traits::text::{columns, safe};
 use highwater_pipeline_traits::units::grouped;
+use highwater_pipeline_traits::{Client, if_found};
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
@@ -69,7 +68,8 @@ pub async fn verify(
         };
         return Err(CommandError::usage(what).remedy(remedy));
     }
-    let request = build!(VerifyRequest { recheck_seconds: recheck.map(|it| it.as_secs()) });
+    let request =
+        VerifyRequest { recheck_seconds: recheck.map(|it| it.as_secs()), ..Default::default() };
     compare(api, copies.filter(|copy| only.is_none_or(|only| copy.name == only)), &request).await
 }
 
@@ -81,7 +81,7 @@ pub(crate) async fn verify_as_is(
 ) -> Result<Verified, CommandError> {
     let pipeline: PipelineStatus = fetch(api, &route(name, "status")).await?;
     let copies = pipeline.destinations.iter().filter(|it| it.kind == "copy");
-    let request = build!(VerifyRequest { recheck_seconds: Some(0), as_is: true });
+    let request = VerifyRequest { recheck_seconds: Some(0), as_is: true };
     compare(api, copies.filter(|copy| sinks.contains(&copy.part.as_str())), &request).await
 }
 
@@ -155,7 +155,7 @@ pub(crate) async fn rebuild_tables(
         return Err(error);
     }
 
-    let request = build!(RebuildRequest { tables: tables.to_vec() });
+    let request = RebuildRequest { tables: tables.to_vec() };
     post::<IgnoredAny>(api, &own_path(sink, "/rebuild"), &request).await.map(drop)
 }
 
@@ -197,8 +197,10 @@ impl CopyComparisons {
         rebuild_tables(api, source, &self.sink, &tables).await?;
         self.rebuilt.extend(tables);
 
-        let request =
-            build!(VerifyRequest { recheck_seconds: self.status.recheck_seconds.flatten() });
+        let request = VerifyRequest {
+            recheck_seconds: self.status.recheck_seconds.flatten(),
+            ..Default::default()
+        };
         post(api, &own_path(&self.sink, "/verify"), &request).await
     }
 
@@ -218,7 +220,7 @@ impl Verified {
     ) -> Result<Vec<(String, RepairPlan)>, CommandError> {
         let step = |table| {
             let sentence = REBUILD_STEP.to_owned();
-            build!(TableRepair { table, method: RepairMethod::Rebuild, removes: true, sentence })
+            TableRepair { table, method: RepairMethod::Rebuild, removes: true, sentence }
         };
 
         let mut plans = Vec::new();
@@ -231,7 +233,7 @@ impl Verified {
 
             if !stopped.is_empty() {
                 let tables = stopped.into_iter().map(step).collect();
-                plans.push((copy.name.clone(), build!(RepairPlan { tables })));
+                plans.push((copy.name.clone(), RepairPlan { tables, ..Default::default() }));
             }
         }
         Ok(plans)
@@ -271,7 +273,7 @@ impl Verified {
         copy.status = if plan.tables.iter().any(|step| step.method == RepairMethod::Rebuild) {
             copy.rebuild(api, plan).await?
         } else {
-            let request = build!(RepairRequest { comparison: plan.comparison.clone() });
+            let request = RepairRequest { comparison: plan.comparison.clone() };
             post(api, &own_path(&copy.sink, "/repair"), &request).await?
         };
         copy.is_repaired = true;

@@ -1,6 +1,5 @@
 //! Formats a comparison as text and as JSON. No I/O.
 
-use highwater_api::build;
 use highwater_api::problem::{ErrorDetails, ErrorObject};
 use highwater_api::verify::{
     ComparedTable, ComparisonNote, ComparisonReport, DifferentRow, VerifyState,
@@ -117,12 +116,12 @@ pub(super) fn body(comparison: &Comparison) -> ComparisonReport {
     let unchecked = comparison.unchecked.iter().map(|what| (UNCHECKED, what.clone()));
     let notes = notes(comparison)
         .chain(unchecked)
-        .map(|(kind, what)| build!(ComparisonNote { kind: kind.to_owned(), what }));
-    build!(ComparisonReport {
+        .map(|(kind, what)| ComparisonNote { kind: kind.to_owned(), what });
+    ComparisonReport {
         equal: comparison.is_equal(),
         tables: comparison.reports.iter().map(compared_table).collect(),
-        notes: notes.collect()
-    })
+        notes: notes.collect(),
+    }
 }
 
 fn state_of(report: &TableReport) -> VerifyState {
@@ -138,15 +137,16 @@ fn state_of(report: &TableReport) -> VerifyState {
 fn compared_table(report: &TableReport) -> ComparedTable {
     let key = |Difference { verdict, key, columns }: &Difference| {
         let key: Map<_, _> = key.iter().map(|(name, value)| (name.clone(), json!(value))).collect();
-        build!(DifferentRow { kind: verdict.name().to_owned(), key, columns: columns.clone() })
+        DifferentRow { kind: verdict.name().to_owned(), key, columns: columns.clone() }
     };
     let [missing, extra, different, unsettled] = report.counts.map(|count| count.to_string());
-    let error = report
-        .error
-        .as_ref()
-        .map(|it| build!(ErrorDetails { code: it.code.to_owned(), what: it.what.clone() }));
+    let error = report.error.as_ref().map(|it| ErrorDetails {
+        code: it.code.to_owned(),
+        what: it.what.clone(),
+        ..Default::default()
+    });
 
-    build!(ComparedTable {
+    ComparedTable {
         source: report.source.to_string(),
         target: report.target.to_string(),
         result: state_of(report),
@@ -161,6 +161,7 @@ fn compared_table(report: &TableReport) -> ComparedTable {
         extra,
         different,
         unsettled,
-        keys: report.differences.iter().map(key).collect()
-    })
+        keys: report.differences.iter().map(key).collect(),
+        ..Default::default()
+    }
 }

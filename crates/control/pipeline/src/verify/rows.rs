@@ -2,19 +2,18 @@
 
 use std::time::Duration;
 
-use highwater_cdc::decode::internal::JournalField;
-use highwater_cdc::internal::ListedTables;
+use highwater_cdc::ListedTables;
+use highwater_cdc::decode::JournalField;
 use highwater_connector::rows::ReadContext;
 use highwater_connector::{Config, RECOVERY_POLICY, SourceConnector, TableDescription, UrlForm};
+use highwater_pipeline_traits::Client;
 use highwater_pipeline_traits::connector::{Connector, Pipeline};
 use highwater_pipeline_traits::endpoint::invalid_url;
 use highwater_pipeline_traits::error::{CommandError, Exit, listed};
-use highwater_pipeline_traits::internal::Client;
 use highwater_pipeline_traits::kind::{Kinds, Settings, SourceRows, VerifyOptions};
 use highwater_pipeline_traits::operator::Operator;
 use highwater_pipeline_traits::remedy::Remedy;
-use highwater_pipeline_traits::selection::internal::versions_of_existing;
-use highwater_pipeline_traits::selection::narrow_comparison;
+use highwater_pipeline_traits::selection::{narrow_comparison, versions_of_existing};
 use highwater_pipeline_traits::server::Server;
 use highwater_pipeline_traits::text::{printable, safe};
 use highwater_verify::{Cause, Error, RowSource};
@@ -24,8 +23,7 @@ use super::stops::{TableStops, table_stops};
 use super::{Verification, ignore_hidden_columns, not_in_source, only_pipeline};
 use crate::membership::{feeding, writes_to};
 use crate::model::selection::list_keys;
-use crate::source::plan::TABLES;
-use crate::source::plan::table_lists;
+use crate::source::plan::{TABLES, table_lists};
 use crate::waiting::wait_for_pipeline;
 
 /// A stored setting decides which rows and values are copied if its name has one of these words.

@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 
 use highwater_connector::{name_parts, qualified_name};
+use highwater_pipeline_traits::Client;
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::internal::Client;
 use highwater_pipeline_traits::server::Server;
 
 /// The sink's report of each stopped table, with its cause, by its schema and name in the source.

@@ -5,25 +5,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_api::build;
 use highwater_api::problem::ErrorObject;
 use highwater_api::repair::RebuildStatus;
 use highwater_api::verify::{FinishedComparison, TableRemedy, VerifyState};
-use highwater_cdc::decode::internal::JournalField;
+use highwater_cdc::decode::JournalField;
 use highwater_connector::{TableDescription, UrlForm, name_parts};
 use highwater_database::Address;
 use highwater_pipeline_traits::connector::{Connector, Connectors, Pipeline, is_history};
 use highwater_pipeline_traits::endpoint::source_address;
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::host::Host;
-use highwater_pipeline_traits::internal::reads_only;
 use highwater_pipeline_traits::kind::{
     Comparison, INCOMPLETE, Kinds, Settings, SourceRows, SourceTables, TargetKind, Verifier,
 };
-use highwater_pipeline_traits::selection::internal::{
-    selectable_tables, versions_of_existing, with_present_names,
+use highwater_pipeline_traits::reads_only;
+use highwater_pipeline_traits::selection::{
+    narrow_comparison, qualified, selectable_tables, selected, versions_of_existing,
+    with_present_names,
 };
-use highwater_pipeline_traits::selection::{narrow_comparison, qualified, selected};
 use highwater_pipeline_traits::server::{Server, fetch, own_path};
 use highwater_pipeline_traits::text::shell_word;
 use highwater_verify::{
@@ -69,7 +68,6 @@ impl Findings {
 
 /// The source whose trail a sink reads.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct SourceFeed<'a> {
     /// The source connector's name.
     pub name: &'a str,
@@ -491,7 +489,7 @@ fn finished_comparison(
         Some(error) if error.code == DIFFERENT => VerifyState::Different,
         Some(_) => VerifyState::Incomplete,
     };
-    build!(FinishedComparison { report: result, state, error: error.map(ErrorObject::of) })
+    FinishedComparison { report: result, state, error: error.map(ErrorObject::of) }
 }
 
 fn table_remedy(
@@ -504,5 +502,5 @@ fn table_remedy(
         true => Advice { text: CUT_OVER.to_owned(), has_snapshot: false },
         false => advice(pipeline, all, &comparison.stops, &[report]),
     };
-    build!(TableRemedy { snapshot: advice.has_snapshot, action: advice.text })
+    TableRemedy { snapshot: advice.has_snapshot, action: advice.text }
 }

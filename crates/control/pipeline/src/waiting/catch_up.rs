@@ -4,15 +4,14 @@
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use highwater_api::build;
 use highwater_api::moves::{Certainty, MovePlan, MovePosition, MoveRequest};
 use highwater_api::overview::ConnectorOverview;
 use highwater_api::snapshots::{Barrier, BarrierRequest, BarrierState, StaleTable};
 use highwater_pipeline_traits::error::{CommandError, Exit};
-use highwater_pipeline_traits::internal::{Client, ConnectorState};
 use highwater_pipeline_traits::kind::incomplete;
 use highwater_pipeline_traits::server::{Server, fetch, own_path, post};
 use highwater_pipeline_traits::text::safe;
+use highwater_pipeline_traits::{Client, ConnectorState};
 use serde_json::Value;
 use tokio::time::Instant;
 
@@ -211,7 +210,7 @@ pub(crate) struct TrailEnd {
 /// Reads the end of a sink's trail, from the plan for a move of the sink to the far future.
 pub(crate) async fn trail_end(api: &dyn Server, sink: &str) -> Result<TrailEnd, CommandError> {
     // Planning a move changes nothing, and no record is later than this time.
-    let target = build!(MoveRequest { to: "9000-01-01T00:00:00Z".to_owned() });
+    let target = MoveRequest { to: "9000-01-01T00:00:00Z".to_owned(), ..Default::default() };
     let MovePlan { from, to, skipped, .. } =
         post(api, &own_path(sink, "/offsets/plan"), &target).await?;
     let offset_of = |position: MovePosition| number(position.offset?.get("kafka_offset")?);

@@ -3,11 +3,11 @@
 
 use highwater_api::snapshots::{SnapshotProgress, SnapshotState, StaleTable, TableSnapshot};
 use highwater_connector::CONNECTOR_NAME;
-use highwater_connector::remedy::internal::for_stale_tables;
+use highwater_connector::remedy::for_stale_tables;
+use highwater_pipeline_traits::Client;
 use highwater_pipeline_traits::connector::Connectors;
 use highwater_pipeline_traits::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use highwater_pipeline_traits::error::{CommandError, Exit};
-use highwater_pipeline_traits::internal::Client;
 use highwater_pipeline_traits::kind::{TargetCheck, TargetState};
 use highwater_pipeline_traits::selection::Narrowing;
 use highwater_pipeline_traits::server::{Server, decode, fetch, own_path};

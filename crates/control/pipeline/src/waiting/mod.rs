@@ -13,11 +13,11 @@ use std::time::Duration;
 
 use highwater_pipeline_traits::connector::Connector;
 use highwater_pipeline_traits::error::{CommandError, Exit};
-use highwater_pipeline_traits::internal::{Client, ConnectorState, reads_only};
 use highwater_pipeline_traits::remedy::RETRY;
 use highwater_pipeline_traits::server::Server;
 use highwater_pipeline_traits::server::status::failure;
 use highwater_pipeline_traits::text::{safe, shell_word};
+use highwater_pipeline_traits::{Client, ConnectorState, reads_only};
 use serde_json::json;
 
 use self::catch_up::through_outage;

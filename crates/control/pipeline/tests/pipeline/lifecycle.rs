@@ -1,10 +1,9 @@
 //! Applying and deleting a pipeline file, with a crash at every change.
 
-use highwater_api::build;
 use highwater_api::lifecycle::{DeleteRequest, FileRequest, PlanState};
 use highwater_connector::AllowedPaths;
-use highwater_pipeline::internal::with_log_inspector;
 use highwater_pipeline::lifecycle::{self, Context, Notes};
+use highwater_pipeline::with_log_inspector;
 
 use crate::fake::{Fault, Result, World};
 
@@ -35,7 +34,7 @@ pub(crate) async fn perform<T>(
 /// Each test has its own pipeline name, because a process changes a pipeline in one request at a time.
 async fn apply(world: &World, name: &str, text: &str, yes: bool) -> Result<PlanState> {
     let text = text.replace("name: shop", &format!("name: {name}"));
-    let request = build!(FileRequest { text, yes, unattended: true });
+    let request = FileRequest { text, yes, unattended: true, ..Default::default() };
     Ok(perform(world, async |context| lifecycle::apply(context, &request).await).await?.state)
 }
 
@@ -91,7 +90,7 @@ async fn a_change_is_held_without_consent_and_keeps_it_through_a_crash() {
 
 #[tokio::test(start_paused = true)]
 async fn a_deletion_continues_after_a_crash_at_any_change() {
-    let request = build!(DeleteRequest { yes: true });
+    let request = DeleteRequest { yes: true, ..Default::default() };
     for point in 0.. {
         let world = world();
         apply(&world, "gone", FIRST, false).await.unwrap();
@@ -137,7 +136,7 @@ async fn a_stored_deletion_without_topic_ids_is_proved_again() {
     });
     world.state().records.insert("stuck".to_owned(), record);
 
-    let request = build!(DeleteRequest { yes: true });
+    let request = DeleteRequest { yes: true, ..Default::default() };
     perform(&world, async |context| lifecycle::delete(context, "stuck", &request).await)
         .await
         .unwrap();
@@ -147,7 +146,7 @@ async fn a_stored_deletion_without_topic_ids_is_proved_again() {
 
 #[tokio::test(start_paused = true)]
 async fn a_repeated_deletion_lists_the_topics_that_stay() {
-    let request = build!(DeleteRequest { yes: true });
+    let request = DeleteRequest { yes: true, ..Default::default() };
     let world = world();
     apply(&world, "read", FIRST, false).await.unwrap();
     world.state().topics.push("read".to_owned());

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use highwater_api::build;
 use highwater_api::lifecycle::{FileRequest, PlanState};
 use highwater_connector::AllowedPaths;
 use highwater_http_sink::AllowedUrls;
@@ -38,11 +37,12 @@ const COMMANDS: [Command; 4] =
 impl Command {
     async fn run(self, world: &World, url: &str, name: &str) -> Result<()> {
         let api = world.api(&());
-        let source = build!(SourceRequest {
+        let source = SourceRequest {
             url: url.to_owned(),
             name: Some(name.to_owned()),
             exclude_columns: vec!["t.card".to_owned()],
-        });
+            ..Default::default()
+        };
         let webhook = match self {
             Self::Replicate => {
                 let options = ReplicateOptions::default();
@@ -51,10 +51,11 @@ impl Command {
                 return copy.start(&api).await.map(drop);
             }
             Self::Capture => None,
-            Self::Webhook(mode) => Some(build!(WebhookRequest {
+            Self::Webhook(mode) => Some(WebhookRequest {
                 url: HOOK.to_owned(),
                 settings: vec![format!("http.mode={mode}")],
-            })),
+                ..Default::default()
+            }),
         };
 
         let checked = Capture::new(&world.kinds(), &(), &source, webhook)?.check(&api).await?;
@@ -133,7 +134,7 @@ impl File {
         }
 
         let text = json!({ "name": name, "source": source, "destinations": destinations });
-        let request = build!(FileRequest { text: text.to_string(), yes: true });
+        let request = FileRequest { text: text.to_string(), yes: true, ..Default::default() };
         perform(world, async |context| lifecycle::apply(context, &request).await.map(drop)).await
     }
 }
@@ -160,7 +161,7 @@ fn writes(world: &World) -> Vec<String> {
 async fn assert_export_has_no_step(world: &World, name: &str) {
     let plan = perform(world, async |context| {
         let text = lifecycle::export(context, name).await?.text;
-        lifecycle::plan(context, &build!(FileRequest { text })).await
+        lifecycle::plan(context, &FileRequest { text, ..Default::default() }).await
     });
     let plan = plan.await.unwrap();
     assert_eq!(plan.state, PlanState::Unchanged, "{:?}", plan.steps);
@@ -194,7 +195,8 @@ async fn the_guided_start_records_its_pipeline_and_its_export_creates_the_same()
         assert_eq!(by_form.state().records["guided"]["phase"], "applied", "{command:?}");
 
         let file = perform(&by_form, async |context| lifecycle::export(context, "guided").await);
-        let request = build!(FileRequest { text: file.await.unwrap().text, yes: true });
+        let request =
+            FileRequest { text: file.await.unwrap().text, yes: true, ..Default::default() };
         perform(&by_export, async |context| lifecycle::apply(context, &request).await)
             .await
             .unwrap();

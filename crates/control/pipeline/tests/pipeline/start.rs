@@ -21,10 +21,16 @@ impl Operator for User {
 }
 
 fn source() -> SourceRequest {
-    let mut source = SourceRequest::default();
-    source.url = SOURCE.to_owned();
-    source.exclude_columns = vec!["t.card".to_owned()];
-    source
+    let source = SourceRequest {
+        url: SOURCE.to_owned(),
+        exclude_columns: vec!["t.card".to_owned()],
+        ..Default::default()
+    };
+    SourceRequest {
+        url: SOURCE.to_owned(),
+        exclude_columns: vec!["t.card".to_owned()],
+        ..Default::default()
+    }
 }
 
 async fn replicate(world: &World, operator: &dyn Operator) -> Result<()> {

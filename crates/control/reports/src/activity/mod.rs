@@ -13,8 +13,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use axum::routing::get;
 use axum::{Json, Router};
-use highwater_api::build;
-use highwater_api::internal::ConnectorStatus;
+use highwater_api::ConnectorStatus;
 use highwater_api::topics::{SourceActivity, TableActivity};
 use highwater_cdc::baseline::ReadState;
 use highwater_cdc::schema::SchemaHistory;
@@ -88,7 +87,7 @@ impl Activities {
             };
             let changes = counts.of(&table);
 
-            build!(TableActivity {
+            TableActivity {
                 rows_estimate: watched.sizes.of(&table).map(|rows| rows.to_string()),
                 rows_read: rows_read.map(str::to_owned),
                 inserts: changes.map(|it| it.inserts.to_string()),
@@ -96,13 +95,13 @@ impl Activities {
                 deletes: changes.map(|it| it.deletes.to_string()),
                 changed_at: changes.and_then(|it| it.changed_at).map(time_text),
                 table,
-            })
+            }
         };
-        Ok(build!(SourceActivity {
+        Ok(SourceActivity {
             counted_since: counts.since().map(time_text),
             counted_until: counts.until().map(time_text),
             tables: captured_tables.into_iter().map(entry).collect(),
-        }))
+        })
     }
 
     /// Lists the captured tables. Prefers the source's own list, because a table is described only when it is first

@@ -1,7 +1,7 @@
 //! Writes a connector's settings as the lines of a pipeline file.
 
 use highwater_connector::remedy::Setting;
-use highwater_pipeline_traits::internal::yaml_scalar;
+use highwater_pipeline_traits::yaml_scalar;
 
 /// One line for each setting that a file does not take under `settings`: the key, and the name of its member.
 /// The name ends with `[]` for a list of names, and is `-` or `+` if a plan refuses to change the setting.

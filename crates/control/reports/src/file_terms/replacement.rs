@@ -5,10 +5,9 @@
 //! connector has the pipeline's name.
 
 use highwater_connector::CONNECTOR_NAME;
-use highwater_connector::remedy::internal::AdvisedAction;
-use highwater_connector::remedy::{Action, Setting};
-use highwater_pipeline_traits::internal::yaml_scalar;
+use highwater_connector::remedy::{Action, AdvisedAction, Setting};
 use highwater_pipeline_traits::text::shell_word;
+use highwater_pipeline_traits::yaml_scalar;
 
 use super::{FileTerms, lines};
 

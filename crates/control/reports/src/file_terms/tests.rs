@@ -1,5 +1,4 @@
-use highwater_connector::remedy::internal::Advice;
-use highwater_connector::remedy::{Action, RESTART_TASK, TASK_RETRIES};
+use highwater_connector::remedy::{Action, Advice, RESTART_TASK, TASK_RETRIES};
 use highwater_connector::{CONNECTOR_NAME, Severity};
 
 use super::*;

@@ -5,11 +5,9 @@
 //! file, it is reworded: a command on a connector becomes an edit of the file, or a command on the
 //! pipeline.
 
-use highwater_api::build;
 use highwater_api::overview::Concern;
 use highwater_api::remedy::{RemedyStep, RemedyStepKind};
-use highwater_connector::remedy::internal::{Advice, AdvicePart, AdvisedAction};
-use highwater_connector::remedy::{Action, Phrase};
+use highwater_connector::remedy::{Action, Advice, AdvicePart, AdvisedAction, Phrase};
 
 use super::replacement::{FileEdit, Replacement};
 use super::{FileTerms, lines};
@@ -133,7 +131,7 @@ impl PrintedAdvice {
             _ => return self.add(step(RemedyStepKind::Command, command)),
         };
         let part = Some(advised.connector.clone());
-        self.add(build!(RemedyStep { kind, text: command.to_owned(), part, tables }));
+        self.add(RemedyStep { kind, text: command.to_owned(), part, tables });
     }
 
     fn add_edit(&mut self, advised: &AdvisedAction, edit: &FileEdit) {
@@ -155,5 +153,5 @@ impl PrintedAdvice {
 }
 
 fn step(kind: RemedyStepKind, text: &str) -> RemedyStep {
-    build!(RemedyStep { kind, text: text.to_owned() })
+    RemedyStep { kind, text: text.to_owned(), ..Default::default() }
 }

@@ -1,9 +1,8 @@
 //! Derives a connector's one-word state and a one-sentence explanation from its status (rule U4).
 //! No I/O.
 
-use highwater_api::Received;
-use highwater_api::internal::ConnectorState;
 use highwater_api::overview::ConnectorHealth as State;
+use highwater_api::{ConnectorState, Received};
 use highwater_pipeline_traits::units;
 use highwater_worker::ConnectorSummary;
 use jiff::Timestamp;

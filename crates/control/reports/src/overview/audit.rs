@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use highwater_api::audit::{AuditOverview, AuditState, TableAudit};
-use highwater_api::build;
 use highwater_pipeline_traits::cluster::time_text;
 use jiff::Timestamp;
 use serde::Deserialize;
@@ -59,7 +58,7 @@ pub(crate) fn table_audits(stored: &Value) -> BTreeMap<String, TableAudit> {
     for (name, table) in tables.unwrap_or_default() {
         // The estimate of the rows can be too low.
         let coverage = table.pass.map(|pass| (pass.compared / table.rows.max(1.0)).min(0.99));
-        let mut audit = build!(TableAudit { state: AuditState::Unchecked, coverage });
+        let mut audit = TableAudit { state: AuditState::Unchecked, coverage, ..Default::default() };
         match table.outcome {
             _ if table.difference.is_some() => {
                 audit.state = AuditState::Different;
@@ -161,11 +160,10 @@ mod tests {
 
     #[test]
     fn a_pass_shows_its_end_until_it_stalls() {
-        let stored = json!({ AUDIT_OVERVIEW: build!(AuditOverview {
+        let stored = json!({ AUDIT_OVERVIEW: AuditOverview {
             coverage: Some(0.259),
             expected_end: Some("1970-01-01T03:00:00Z".to_owned()),
-            stalls_at: Some("1970-01-01T00:30:00Z".to_owned())
-        }) });
+            stalls_at: Some("1970-01-01T00:30:00Z".to_owned()), ..Default::default() } });
         let at = |second| audit_overview(&stored, Timestamp::constant(second, 0)).unwrap();
         assert!(
             at(0).sentence.ends_with("25 % of the rows, and should end within the next 3 hours")

@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use highwater_api::build;
 use highwater_api::overview::{ChartPoint, StateChange};
 use jiff::Timestamp;
 
@@ -105,7 +104,7 @@ impl History {
         let point = |(sample, earlier): (&Sample, &Sample)| {
             let at = format!("{:.0}", sample.at);
             let rate = sample.rate_since(earlier);
-            build!(ChartPoint { at, rate, lag_seconds: sample.lag_seconds })
+            ChartPoint { at, rate, lag_seconds: sample.lag_seconds }
         };
         pairs.map(point).collect()
     }
@@ -147,10 +146,11 @@ mod tests {
         let mut history = History::default();
         for second in 0..1_000 {
             history.add(sample(second, 0, 0.0));
-            history.note(build!(StateChange {
+            history.note(StateChange {
                 state: (second / 2).to_string(),
-                at: second.to_string()
-            }));
+                at: second.to_string(),
+                ..Default::default()
+            });
         }
         assert_eq!(history.samples.len(), MAX_SAMPLES);
         assert_eq!(history.changes.len(), MAX_CHANGES);

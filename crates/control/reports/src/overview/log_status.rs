@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use highwater_api::build;
 use highwater_api::overview::LogOverview;
 use highwater_api::problem::{ErrorDetails, ErrorObject};
 use highwater_kafka_client::{Bootstrap, OffsetSpec};
@@ -30,8 +29,10 @@ pub(super) enum LogStatus {
 impl LogStatus {
     /// Starts a background task that checks a Kafka cluster's availability by querying `topic`.
     pub(super) fn of_kafka(bootstrap: &Bootstrap, topic: &str) -> Self {
-        let status =
-            Arc::new(Mutex::new(build!(LogOverview { bootstrap: Some(bootstrap.to_string()) })));
+        let status = Arc::new(Mutex::new(LogOverview {
+            bootstrap: Some(bootstrap.to_string()),
+            ..Default::default()
+        }));
         tokio::spawn(probe(Cluster::new(bootstrap), topic.to_owned(), Arc::downgrade(&status)));
         Self::Kafka(status)
     }
@@ -76,22 +77,21 @@ fn embedded_overview(log: &Log) -> LogOverview {
     let text = |bytes: Option<u64>| Some(bytes.map(|bytes| bytes.to_string()));
     let usage = log.usage();
     let (error, since) = full_log::condition(&usage).unzip();
-    let error = error.map(|it| {
-        build!(ErrorDetails {
-            code: it.code.to_owned(),
-            what: it.what,
-            kept: Some(it.kept.to_string()),
-            remedy: Some(it.remedy)
-        })
+    let error = error.map(|it| ErrorDetails {
+        code: it.code.to_owned(),
+        what: it.what,
+        kept: Some(it.kept.to_string()),
+        remedy: Some(it.remedy),
     });
-    build!(LogOverview {
+    LogOverview {
         bytes: Some(usage.held_bytes.to_string()),
         limit_bytes: text(usage.limit_bytes),
         volume_bytes: text(usage.volume.as_ref().map(|it| it.total)),
         volume_free_bytes: text(usage.volume.as_ref().map(|it| it.free)),
         error: Some(error.map(ErrorObject::of)),
-        since: Some(since.map(|it| it.to_string()))
-    })
+        since: Some(since.map(|it| it.to_string())),
+        ..Default::default()
+    }
 }
 
 /// Queries Kafka periodically and records the outcome, until `status` is dropped.

@@ -22,8 +22,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Json, Router};
 use highwater_access::{Operation, Resource, Session, sees_whole_pipelines};
-use highwater_api::build;
-use highwater_api::internal::ConnectorState;
+use highwater_api::ConnectorState;
 use highwater_api::overview::{
     ConnectorHealth, ConnectorKind, ConnectorOverview, Hold, LogOverview, PipelineOverview,
     ServerOverview, StateChange,
@@ -34,8 +33,7 @@ use highwater_api::streams::StreamStatus;
 use highwater_kafka_client::Bootstrap;
 use highwater_pipeline_traits::cluster::Cluster;
 use highwater_streams::Streams;
-use highwater_worker::internal::acknowledgements;
-use highwater_worker::{ConnectorSummary, Worker};
+use highwater_worker::{ConnectorSummary, Worker, acknowledgements};
 use jiff::Timestamp;
 use parking_lot::Mutex;
 
@@ -198,7 +196,7 @@ async fn report(
     let blocked = counts.keys().any(|state| *state <= ConnectorHealth::Blocked)
         || streams.iter().any(|stream| stream.error.is_some())
         || log.as_ref().is_some_and(|log| matches!(log.error, Some(Some(_))));
-    build!(ServerOverview {
+    ServerOverview {
         at: format!("{now:.0}"),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         blocked,
@@ -207,8 +205,8 @@ async fn report(
         streams,
         pipelines,
         pipelines_complete: is_complete,
-        log
-    })
+        log,
+    }
 }
 
 async fn connector_overview(
@@ -267,12 +265,12 @@ impl Overview {
             let ConnectorAssessment { state, sentence, error, .. } =
                 assessment::decide(&connector, &status, history.trend(&sample), now);
 
-            history.note(build!(StateChange {
+            history.note(StateChange {
                 at: format!("{now:.0}"),
                 state: if state.is_well() { "running".to_owned() } else { state.to_string() },
                 code: error.and_then(|error| error.body.code),
-                sentence
-            }));
+                sentence,
+            });
             history.add(sample);
             histories.insert(connector.name, history);
         }
@@ -324,7 +322,7 @@ impl Overview {
             _ => assessed.sentence,
         };
 
-        let mut entry = build!(ConnectorOverview {
+        let mut entry = ConnectorOverview {
             name: connector.name.clone(),
             kind: status.kind.clone().unwrap_or(ConnectorKind::Unknown),
             class: connector.class.clone(),
@@ -346,8 +344,9 @@ impl Overview {
             skipped: connector.skipped.to_string(),
             hold: hold.and_then(|hold| Hold::of(&hold.json)),
             dead_letters,
-            dead_letter_topic: connector.dead_letter_topic.clone()
-        });
+            dead_letter_topic: connector.dead_letter_topic.clone(),
+            ..Default::default()
+        };
 
         if !entry.warnings.is_empty() {
             let all = acknowledgements(&self.worker);

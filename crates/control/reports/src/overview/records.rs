@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_access::{Operation, Resource, Session};
 use highwater_api::streams::StreamStatus;
-use highwater_worker::internal::{FileProblem, file_problem, pipeline_file_findings};
-use highwater_worker::{ConnectorSummary, Worker};
+use highwater_worker::{
+    ConnectorSummary, FileProblem, Worker, file_problem, pipeline_file_findings,
+};
 
 use super::pipelines::DeclaredPipeline;
 use crate::file_terms::FileTerms;

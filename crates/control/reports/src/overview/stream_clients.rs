@@ -4,8 +4,7 @@ use std::cmp::Reverse;
 
 use highwater_api::streams::StreamStatus;
 use highwater_streams::Streams;
-use highwater_worker::Worker;
-use highwater_worker::internal::{share_streams, streams_of_peers};
+use highwater_worker::{Worker, share_streams, streams_of_peers};
 
 /// The length of `slowest_clients`.
 const SLOWEST_CLIENTS: usize = 5;
@@ -53,14 +52,17 @@ fn add_clients(local: &mut StreamStatus, remote: StreamStatus) {
 
 #[cfg(test)]
 mod tests {
-    use highwater_api::build;
     use highwater_api::streams::ClientLag;
 
     use super::*;
 
     fn with_client(lag: &str) -> StreamStatus {
-        let client = build!(ClientLag { lag: Some(lag.to_owned()) });
-        build!(StreamStatus { connections: Some(1), slowest_clients: Some(vec![client]) })
+        let client = ClientLag { lag: Some(lag.to_owned()), ..Default::default() };
+        StreamStatus {
+            connections: Some(1),
+            slowest_clients: Some(vec![client]),
+            ..Default::default()
+        }
     }
 
     #[test]

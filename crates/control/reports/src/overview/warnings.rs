@@ -3,13 +3,12 @@
 //! A status has each warning as a text. A task's facts repeat the text with a code and subjects, which are the tables
 //! or settings that it is about. The two are matched by the text.
 
-use highwater_api::build;
 use highwater_api::overview::{ConnectorOverview, PipelineOverview};
 use highwater_api::streams::StreamStatus;
 use highwater_api::warnings::{
     Acknowledgement, MISSED_CHANGES, WarningDetails, is_acceptable, is_repairable,
 };
-use highwater_cdc::source::internal::{CodedWarning, warning_code};
+use highwater_cdc::source::{CodedWarning, warning_code};
 use highwater_pipeline_traits::text::shell_word;
 
 use super::assessment;
@@ -43,12 +42,13 @@ pub(super) fn details(
         if subjects.is_empty() && !can_end_by_command(code) {
             subjects.push(entry.name.clone());
         }
-        details.push(build!(WarningDetails {
+        details.push(WarningDetails {
             text: text.clone(),
             code: Some(code.to_owned()),
             subjects,
             acknowledged,
-        }));
+            ..Default::default()
+        });
     }
     details
 }
@@ -127,16 +127,18 @@ mod tests {
     fn concerns(warnings: &[&str], coded: &str) -> Vec<(Condition, String)> {
         let task = json!({ "highwater": { "facts": { CodedWarning::FACT: coded } } });
         let status = DetailedStatus::of(&json!({ "tasks": [task] }));
-        let accepted = build!(Acknowledgement {
+        let accepted = Acknowledgement {
             part: "shop".into(),
             code: CODE.into(),
-            subject: "s.a".into()
-        });
-        let mut entry = build!(ConnectorOverview {
+            subject: "s.a".into(),
+            ..Default::default()
+        };
+        let mut entry = ConnectorOverview {
             name: "shop".to_owned(),
             state: ConnectorHealth::Idle,
             warnings: warnings.iter().map(ToString::to_string).collect(),
-        });
+            ..Default::default()
+        };
 
         entry.warning_details = details(&entry, &status, &[accepted]);
         connector_concerns(&entry, Wording::Commands)
@@ -148,13 +150,17 @@ mod tests {
     #[test]
     fn a_repair_ends_only_its_own_occurrence() {
         let code = "WEBHOOK_COPY_DIFFERS";
-        let entry =
-            build!(ConnectorOverview { name: "hook".to_owned(), warnings: vec!["A".to_owned()] });
-        let repair = [build!(Acknowledgement {
+        let entry = ConnectorOverview {
+            name: "hook".to_owned(),
+            warnings: vec!["A".to_owned()],
+            ..Default::default()
+        };
+        let repair = [Acknowledgement {
             part: "hook".into(),
             code: code.into(),
-            subject: "receiver@1".into()
-        })];
+            subject: "receiver@1".into(),
+            ..Default::default()
+        }];
 
         for (subject, count) in [("receiver@1", 0), ("receiver@2", 1)] {
             let facts = json!({ CodedWarning::FACT: format!("{code}\t{subject}\tA") });

@@ -1,6 +1,5 @@
 //! The entries of a row's history, as the REST API returns them. No I/O.
 
-use highwater_api::build;
 use highwater_api::row_history::{ColumnChange, EntryKind, HistoryEntry};
 use highwater_cdc::decode::ChangeEvent;
 use highwater_cdc::schema::{SchemaAction, SchemaChange};
@@ -34,7 +33,7 @@ pub(super) fn difference(
             truncated = true;
         }
     }
-    build!(ColumnChange { name: name.to_owned(), before, after, truncated })
+    ColumnChange { name: name.to_owned(), before, after, truncated }
 }
 
 pub(super) fn entry_of(
@@ -42,14 +41,15 @@ pub(super) fn entry_of(
     place: RecordPlace,
     event: &ChangeEvent<'_>,
 ) -> HistoryEntry {
-    build!(HistoryEntry {
+    HistoryEntry {
         kind,
         time: event.commit_time_us().map(|time| time_text(time.div_euclid(1_000))),
         transaction: event.hw.xid.clone(),
         position: Some(event.hw.position.clone()),
         partition: place.partition,
-        offset: Some(place.offset.to_string())
-    })
+        offset: Some(place.offset.to_string()),
+        ..Default::default()
+    }
 }
 
 /// Returns the number of bytes in an entry's names and values.

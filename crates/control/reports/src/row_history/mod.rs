@@ -22,7 +22,6 @@ use axum::extract::{Path, RawQuery, State};
 use axum::response::Response;
 use axum::routing::get;
 use axum::{Extension, Json, Router};
-use highwater_api::build;
 use highwater_api::row_history::{RowHistory, SearchableTables};
 use highwater_kafka_client::Bootstrap;
 use highwater_pipeline_traits::cluster::Cluster;
@@ -134,7 +133,7 @@ async fn tables(
     let Searches { cluster, worker, .. } = &*searches;
     let topic = ChangeTopic::open(cluster, worker, &topic).await.map_err(failed)?;
     let catalog = topic.catalog(cluster).await.map_err(failed)?;
-    Ok(Json(build!(SearchableTables { tables: catalog.searchable() })))
+    Ok(Json(SearchableTables { tables: catalog.searchable() }))
 }
 
 async fn history(

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use highwater_api::build;
 use highwater_api::row_history::{HistoryEntry, KeyValue, RowHistory, SearchedRange};
 use highwater_pipeline_traits::units::grouped;
 use jiff::Timestamp;
@@ -44,19 +43,18 @@ impl SearchReport<'_> {
     pub(super) fn response(&self, entries: Vec<HistoryEntry>) -> RowHistory {
         let cursor = self.cursor;
         let key = self.key.0.iter();
-        let key = key.map(|part| {
-            build!(KeyValue { column: part.column.name.clone(), value: part.typed.as_str().into() })
+        let key = key.map(|part| KeyValue {
+            column: part.column.name.clone(),
+            value: part.typed.as_str().into(),
         });
-        let range = |(partition, progress): (usize, &PartitionCursor)| {
-            build!(SearchedRange {
-                partition,
-                start: progress.start.to_string(),
-                from: progress.from.to_string(),
-                next: progress.next.to_string(),
-                end: progress.end.to_string(),
-            })
+        let range = |(partition, progress): (usize, &PartitionCursor)| SearchedRange {
+            partition,
+            start: progress.start.to_string(),
+            from: progress.from.to_string(),
+            next: progress.next.to_string(),
+            end: progress.end.to_string(),
         };
-        build!(RowHistory {
+        RowHistory {
             topic: self.topic.description.name.clone(),
             table: self.table.name.clone(),
             key: key.collect(),
@@ -70,7 +68,7 @@ impl SearchReport<'_> {
             total: cursor.total().to_string(),
             partitions: cursor.partitions.iter().enumerate().map(range).collect(),
             continuation: (!cursor.is_complete()).then(|| cursor.encode()),
-        })
+        }
     }
 
     fn notes(&self) -> Vec<String> {

@@ -1,6 +1,5 @@
 //! Finds the connector, the table descriptions and the tables that belong to a topic.
 
-use highwater_api::build;
 use highwater_api::row_history::{KeyColumn, SearchableTable};
 use highwater_cdc::schema::SchemaHistory;
 use highwater_connector::{Routing, TableDescription, name_parts, schema_topic};
@@ -204,18 +203,16 @@ impl Catalog<'_> {
         let entry = |name: &str| {
             let newest = self.newest(name)?;
             let key = newest.columns.iter().filter(|column| column.key);
-            let key = key.map(|column| {
-                build!(KeyColumn {
-                    column: column.name.clone(),
-                    type_name: column.source_type.clone()
-                })
+            let key = key.map(|column| KeyColumn {
+                column: column.name.clone(),
+                type_name: column.source_type.clone(),
             });
-            Some(build!(SearchableTable {
+            Some(SearchableTable {
                 table: name.to_owned(),
                 key: key.collect(),
                 renamed_to: (newest.table != name).then(|| newest.table.clone()),
-                dropped: newest.identity.is_dropped
-            }))
+                dropped: newest.identity.is_dropped,
+            })
         };
         self.names().into_iter().filter_map(entry).collect()
     }

@@ -5,7 +5,6 @@
 
 use std::collections::HashMap;
 
-use highwater_api::build;
 use highwater_api::row_history::{ColumnChange, EntryKind, HistoryEntry, KeyValue};
 use highwater_cdc::decode::{ChangeEvent, Image, Operation, key_columns};
 use highwater_cdc::schema::{SchemaAction, SchemaChange};
@@ -145,7 +144,7 @@ impl<'a> Timeline<'a> {
             "Retention deleted offsets {from} to {} before the search reached them.",
             start - 1
         );
-        self.gap(build!(HistoryEntry { kind: EntryKind::Gap, partition }).note(note));
+        self.gap(HistoryEntry { kind: EntryKind::Gap, partition, ..Default::default() }.note(note));
     }
 
     /// Adds the topic's next event. The caller has dropped duplicates.
@@ -415,8 +414,9 @@ impl<'a> Timeline<'a> {
 
         entry.columns.extend(self.differences(row, columns));
         let named = |texts: &[&str]| {
-            let value = |(column, json): (&KeyColumn, &&str)| {
-                build!(KeyValue { column: column.name.clone(), value: cell(json) })
+            let value = |(column, json): (&KeyColumn, &&str)| KeyValue {
+                column: column.name.clone(),
+                value: cell(json),
             };
             Some(self.table.key.columns.iter().zip(texts).map(value).collect())
         };

@@ -22,7 +22,6 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Json, Router};
 use highwater_access::{Operation, Resource, Session};
-use highwater_api::build;
 use highwater_api::problem::ErrorObject;
 use highwater_api::target::{SinkTarget, TargetFeed};
 use highwater_connector::ConnectorError;
@@ -115,12 +114,12 @@ impl Targets {
             feeds.push(entry);
         }
 
-        Ok(Some(build!(SinkTarget {
+        Ok(Some(SinkTarget {
             name: sink.name.clone(),
             kind: kind.name().to_owned(),
             target: may_see_config.then(|| kind.place(&inputs.settings.shown)),
             feeds,
-        })))
+        }))
     }
 
     async fn feed(
@@ -133,11 +132,12 @@ impl Targets {
         let is_visible =
             |source: &&str| session.allows(Operation::Describe, Resource::Connector(source));
         let source = feed.source.as_deref().filter(is_visible);
-        let mut entry = build!(TargetFeed {
+        let mut entry = TargetFeed {
             source: source.map(str::to_owned),
             source_hidden: source.is_none() && feed.source.is_some(),
             topics: feed.topics.clone(),
-        });
+            ..Default::default()
+        };
         let Some(source) = source else { return entry };
         let trail = feed.trail.as_deref();
         let kind = SinkKind::of(&self.kinds, inputs.settings.class);

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use highwater_api::build;
 use highwater_api::target::TargetTable;
 use highwater_cdc::baseline::ReadState;
 use highwater_cdc::rules::{Lineage, Rules};
@@ -20,7 +19,16 @@ use super::progress::{Progress, Replication, State, Subject};
 
 fn target_table(table: String, target: Option<String>, progress: Progress) -> TargetTable {
     let Progress { state, reason, rows_read, rows_estimate, rows_unconfirmed } = progress;
-    build!(TargetTable { table, target, state, reason, rows_read, rows_estimate, rows_unconfirmed })
+    TargetTable {
+        table,
+        target,
+        state,
+        reason,
+        rows_read,
+        rows_estimate,
+        rows_unconfirmed,
+        ..Default::default()
+    }
 }
 
 /// Returns the source's current tables by name. A partitioned table has no rows of its own.

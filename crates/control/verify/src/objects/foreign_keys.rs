@@ -56,7 +56,6 @@ impl Database {
     ///
     /// # Errors
     /// If the query fails.
-    #[doc(hidden)]
     pub async fn referring_columns(
         &mut self,
         tables: &[TableName],

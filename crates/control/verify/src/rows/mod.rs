@@ -18,7 +18,6 @@ use crate::report::incomplete;
 use crate::{Cause, Database, Error, Listed, StreamedTarget, TableName};
 
 /// The copy that a [`RowSource`] is compared with.
-#[non_exhaustive]
 pub enum RowTarget<'a> {
     /// A PostgreSQL, MySQL or MariaDB database.
     Database(&'a mut Database),

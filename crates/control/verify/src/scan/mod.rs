@@ -29,7 +29,6 @@ use crate::batch::CATALOG_TABLES;
 use crate::database::shared_hash;
 use crate::group::{EqualTable, equal_tables};
 use crate::hashed::LocalRead;
-use crate::internal::WAITING_STEP;
 use crate::pair::{Key, Pair, Selection, Side};
 use crate::partitions::{self, Subject};
 use crate::read::{
@@ -37,7 +36,7 @@ use crate::read::{
     texts,
 };
 use crate::suspect::{Observation, Row, Suspect};
-use crate::{Cause, CopyOptions, Database, Error, Listed, Options, TableReport};
+use crate::{Cause, CopyOptions, Database, Error, Listed, Options, TableReport, WAITING_STEP};
 
 /// Target duration of a statement. Key ranges shrink or grow to meet it.
 const STATEMENT_TIME: Duration = Duration::from_millis(500);

@@ -6,10 +6,9 @@ use std::time::{Duration, Instant};
 use highwater_database::Fields;
 
 use super::{Comparison, OpenTable, Sides};
-use crate::internal::WAITING_STEP;
 use crate::pair::{Key, natural_order};
 use crate::suspect::{Observation, Row, Suspect};
-use crate::{Difference, DifferenceKind, Error};
+use crate::{Difference, DifferenceKind, Error, WAITING_STEP};
 
 const MIN_PAUSE: Duration = Duration::from_millis(10);
 const MAX_PAUSE: Duration = Duration::from_secs(1);

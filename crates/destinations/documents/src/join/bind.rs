@@ -6,10 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_keyed_sink::internal::Defect;
+use highwater_keyed_sink::Defect;
 use highwater_keyed_sink::keyed::Field;
 use highwater_keyed_sink::keyed::layer::{CopiedTable, SavedState};
-use highwater_pipeline_traits::kind::internal::OutlineMember;
+use highwater_pipeline_traits::kind::OutlineMember;
 
 use super::values::{Comparison, JoinColumn};
 use super::{Edge, Join, Node, ROOT};

@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use highwater_keyed_sink::keyed::layer::{CopiedTable, SavedState};
-use highwater_pipeline_traits::kind::internal::{DocumentOutline, OutlineMember};
+use highwater_pipeline_traits::kind::{DocumentOutline, OutlineMember};
 use serde::{Deserialize, Serialize};
 
 /// The source's ids, by the names in the outline. Its JSON is a stored format.

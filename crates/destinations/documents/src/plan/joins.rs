@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use highwater_connector::nearest;
 use highwater_keyed_sink::keyed::{Field, FieldType};
 use highwater_keyed_sink::kind::PlannedTable;
-use highwater_pipeline_traits::kind::internal::referenced_columns;
+use highwater_pipeline_traits::kind::referenced_columns;
 
 use super::Mistake;
 use crate::join::can_join;

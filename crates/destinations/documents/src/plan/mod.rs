@@ -16,7 +16,7 @@ use highwater_connector::{Config, ConfigKey, Problem, SinkTask};
 use highwater_keyed_sink::kind::{Contents, DocumentLayer, PlannedTable, StoreKind};
 use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::host::Host;
-use highwater_pipeline_traits::kind::internal::DocumentOutline;
+use highwater_pipeline_traits::kind::DocumentOutline;
 use highwater_pipeline_traits::operator::Operator;
 use highwater_pipeline_traits::text::safe;
 use highwater_sink_task::selection::Selection;

@@ -10,7 +10,7 @@ use highwater_connector::{name_parts, nearest};
 use highwater_keyed_sink::keyed::{Field, FieldType};
 use highwater_keyed_sink::kind::PlannedTable;
 use highwater_pipeline_traits::error::{CommandError, Exit};
-use highwater_pipeline_traits::kind::internal::{
+use highwater_pipeline_traits::kind::{
     DocumentOutline, OutlineMember, member_key, names_table, root_key,
 };
 use highwater_pipeline_traits::text::safe;

@@ -1,6 +1,6 @@
 use highwater_keyed_sink::keyed::{Field, FieldType};
 use highwater_keyed_sink::kind::{PlannedTable, Reference};
-use highwater_pipeline_traits::kind::internal::DocumentOutline;
+use highwater_pipeline_traits::kind::DocumentOutline;
 
 use super::resolver::resolve;
 

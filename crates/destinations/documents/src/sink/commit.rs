@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use highwater_keyed_sink::keyed::layer::{CopiedTable, SavedState};
 use highwater_keyed_sink::keyed::{KeyedStore, Opened, Space};
-use highwater_sink_task::internal::ReplacingRead;
+use highwater_sink_task::ReplacingRead;
 use redb::Durability;
 
 use super::delivery::{Delivery, Output, Postponed};

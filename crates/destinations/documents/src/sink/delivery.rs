@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use highwater_keyed_sink::keyed::layer::{Claimant, RejectedRows, key_label};
 use highwater_keyed_sink::keyed::{IdPage, KeyedStore, Space, Table, Write};
-use highwater_sink_task::internal::{KeptRows, Removal, ReplacingRead, review};
+use highwater_sink_task::{KeptRows, Removal, ReplacingRead, review};
 
 use super::target::{Target, complete_state};
 use crate::Result;

@@ -49,7 +49,7 @@ use highwater_keyed_sink::keyed::layer::{Claimant, CopiedTable, Layer, LayerStat
 use highwater_keyed_sink::keyed::{
     Address, Field, IdPage, KeyedSink, KeyedStore, Opened, Rejection, Space, Table, Write,
 };
-use highwater_pipeline_traits::kind::internal::DocumentOutline;
+use highwater_pipeline_traits::kind::DocumentOutline;
 use highwater_sink_task::selection::{
     EXCLUDED_COLUMNS, EXCLUDED_TABLES, INCLUDED_TABLES, Selection,
 };

@@ -17,7 +17,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_keyed_sink::keyed::layer::{CopiedTable, SavedState};
-use highwater_pipeline_traits::kind::internal::{DocumentOutline, OutlineMember};
+use highwater_pipeline_traits::kind::{DocumentOutline, OutlineMember};
 
 use super::renames::renamed_table;
 use crate::join::{Binder, Join, Obstacle};

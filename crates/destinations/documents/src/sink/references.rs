@@ -16,7 +16,7 @@ use highwater_connector::Column;
 use highwater_connector::definitions::{Definitions, ForeignKey};
 use highwater_keyed_sink::keyed::KeyedStore;
 use highwater_keyed_sink::keyed::layer::{Claimant, CopiedTable, SavedState};
-use highwater_pipeline_traits::kind::internal::{OutlineMember, referenced_columns};
+use highwater_pipeline_traits::kind::{OutlineMember, referenced_columns};
 use highwater_sink_task::selection::Selection;
 use tokio::time::timeout;
 

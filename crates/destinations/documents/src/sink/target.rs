@@ -7,11 +7,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_keyed_sink::internal::{CopyEvent, CopyState, Defect};
 use highwater_keyed_sink::keyed::KeyedStore;
 use highwater_keyed_sink::keyed::layer::{CopiedTable, SavedState};
-use highwater_pipeline_traits::kind::internal::DocumentOutline;
-use highwater_sink_task::internal::KeptRows;
+use highwater_keyed_sink::{CopyEvent, CopyState, Defect};
+use highwater_pipeline_traits::kind::DocumentOutline;
+use highwater_sink_task::KeptRows;
 use serde::{Deserialize, Serialize};
 
 use super::catalog::Catalog;

@@ -7,9 +7,8 @@ mod key_log;
 mod store;
 
 use async_trait::async_trait;
-use highwater_connector::internal::{AttemptContent, SampleRow};
-use highwater_connector::{Attempt, Config, Problem};
-use highwater_http_sink::internal::{DOCUMENT_KEYS, DocumentSettings};
+use highwater_connector::{Attempt, AttemptContent, Config, Problem, SampleRow};
+use highwater_http_sink::{DOCUMENT_KEYS, DocumentSettings};
 use highwater_keyed_sink::keyed::Table;
 use highwater_keyed_sink::kind::{Access, KeyedKind, Profile, Scheme, StoreKind};
 use highwater_pipeline_traits::host::Host;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use highwater_connector::ConnectorError;
-use highwater_http_sink::internal::{DocumentSender, DocumentSettings, DocumentWrite};
+use highwater_http_sink::{DocumentSender, DocumentSettings, DocumentWrite};
 use highwater_keyed_sink::keyed::layer::Claimant;
 use highwater_keyed_sink::keyed::{
     Address, Field, IdPage, KeyedStore, Opened, Rejection, Space, Table, Write,

@@ -6,9 +6,9 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use highwater_connector::internal::AttemptContent;
 use highwater_connector::{
-    Attempt, Config, ConnectorError, Receipt, SinkContext, SinkRecord, TopicPartition,
+    Attempt, AttemptContent, Config, ConnectorError, Receipt, SinkContext, SinkRecord,
+    TopicPartition,
 };
 use parking_lot::Mutex;
 

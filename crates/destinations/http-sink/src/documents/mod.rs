@@ -14,9 +14,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_connector::internal::{AttemptContent, SampleRow};
 use highwater_connector::{
-    Attempt, ConnectorError, LogRecord, SinkContext, TopicPartition, name_parts,
+    Attempt, AttemptContent, ConnectorError, LogRecord, SampleRow, SinkContext, TopicPartition,
+    name_parts,
 };
 use jiff::Timestamp;
 use parking_lot::Mutex;

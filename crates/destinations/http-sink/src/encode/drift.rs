@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashSet};
 use highwater_cdc::baseline::is_baseline;
 use highwater_cdc::decode::{ChangeEvent, Operation};
 use highwater_cdc::schema::SchemaAction;
-use highwater_cdc::source::internal::CodedWarning;
+use highwater_cdc::source::CodedWarning;
 use highwater_connector::LogRecord;
 
 use super::{MAX_WARNINGS, row};

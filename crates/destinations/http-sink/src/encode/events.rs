@@ -7,7 +7,7 @@ use highwater_cdc::decode::{ChangeEvent, Operation};
 use highwater_cdc::rules::Aliases;
 use highwater_cdc::rules::events::is_event;
 use highwater_cdc::schema::{CHANGES_REPLACED, MERGED_HEADER};
-use highwater_cdc::source::internal::CodedWarning;
+use highwater_cdc::source::CodedWarning;
 use highwater_connector::LogRecord;
 
 use super::{Encoder, MAX_WARNINGS};

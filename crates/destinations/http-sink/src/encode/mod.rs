@@ -30,13 +30,12 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use highwater_cdc::decode::internal::JournalField;
-use highwater_cdc::decode::{ChangeEvent, Image, Operation, key_columns};
+use highwater_cdc::decode::{ChangeEvent, Image, JournalField, Operation, key_columns};
 use highwater_cdc::rules::events::FilterTransition;
 use highwater_cdc::rules::events::outbox::message::TrailMessage;
 use highwater_cdc::rules::shape::{STOPPED, ShapeError};
 use highwater_cdc::rules::{Aliases, RowFormat, TestedColumns, Warning};
-use highwater_cdc::source::internal::CodedWarning;
+use highwater_cdc::source::CodedWarning;
 use highwater_connect_data::{DecimalFormat, JsonConverter, JsonOptions};
 use highwater_connector::text::row_data;
 use highwater_connector::{

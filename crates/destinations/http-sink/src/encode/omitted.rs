@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use highwater_cdc::decode::{ChangeEvent, Image, Operation};
-use highwater_connector::remedy::internal::DISCARDS;
+use highwater_connector::remedy::DISCARDS;
 
 /// The end of every source's default placeholder.
 const PLACEHOLDER_END: &str = "_unavailable_value\"";

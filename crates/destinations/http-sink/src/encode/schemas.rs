@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use highwater_cdc::add_later_names;
 use highwater_cdc::decode::{ChangeEvent, Operation};
-use highwater_cdc::internal::add_later_names;
 use highwater_cdc::rules::shape::TrailShaper;
 use highwater_cdc::rules::{self, Aliases, Lineage, TOMBSTONES, version_of};
-use highwater_cdc::source::internal::{CodedWarning, warning_code};
+use highwater_cdc::source::{CodedWarning, warning_code};
 use highwater_connector::{ConnectorError, OwnRecord, SideTopics, TableKey, schema_topic};
 
 use crate::settings::Settings;

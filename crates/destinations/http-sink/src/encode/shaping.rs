@@ -3,14 +3,14 @@
 //! A dead letter is the shaped record under the source's table name. It is marked, so that a replay
 //! does not hash its values again.
 
+use highwater_cdc::ReadReason;
 use highwater_cdc::decode::{ChangeEvent, Operation};
-use highwater_cdc::internal::ReadReason;
 use highwater_cdc::rules::shape::{
     SETTING, STOPPED, ShapeError, ShapedRecord, TableShape, TrailShaper,
 };
 use highwater_cdc::rules::{Aliases, Lineage};
 use highwater_cdc::schema::SchemaAction;
-use highwater_cdc::source::internal::{CodedWarning, warning_code};
+use highwater_cdc::source::{CodedWarning, warning_code};
 use highwater_connector::{ConnectorError, LogRecord, Problem, SinkRecord};
 
 use super::{EncodeError, Encoder, decode};

@@ -18,7 +18,7 @@ use highwater_cdc::rules::events::{
     FilterTransition, MessageKeyError, OrderColumns, SimpleEvent, SimpleTable,
 };
 use highwater_cdc::rules::shape::{ShapeError, TableShape};
-use highwater_cdc::source::internal::{CodedWarning, warning_code};
+use highwater_cdc::source::{CodedWarning, warning_code};
 use highwater_connector::LogRecord;
 
 use super::schemas::Schemas;

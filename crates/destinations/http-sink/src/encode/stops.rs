@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_cdc::rules::events::FirstRows;
 use highwater_cdc::rules::shape::{STOPPED, ShapeError, ShapeRule, TableShapeSpec};
-use highwater_connector::remedy::internal::DISCARDS;
+use highwater_connector::remedy::DISCARDS;
 use highwater_connector::text::shell_word;
 use serde::{Deserialize, Serialize};
 

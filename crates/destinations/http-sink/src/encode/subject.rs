@@ -1,8 +1,7 @@
 //! Names the row of a message, for the list of attempts. No I/O.
 
 use highwater_cdc::decode::{ChangeEvent, Image, Operation};
-use highwater_connector::LogRecord;
-use highwater_connector::internal::AttemptedRow;
+use highwater_connector::{AttemptedRow, LogRecord};
 
 use super::{decode, key_image};
 

@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 use highwater_connector::patterns;
 use highwater_pipeline_traits::connector::is_history;
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::kind::Draft;
-use highwater_pipeline_traits::kind::internal::SettingChanges;
+use highwater_pipeline_traits::kind::{Draft, SettingChanges};
 
 use super::table_settings::TableSettings;
 use crate::settings::{

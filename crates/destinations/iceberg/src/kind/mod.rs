@@ -39,7 +39,6 @@ const SOURCE_SCHEMA: &str = "${source.schema}";
 
 /// The kind of the targets whose URLs begin with `iceberg:`.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct IcebergKind;
 
 impl TargetKind for IcebergKind {

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use highwater_connector::remedy::internal::DISCARDS;
+use highwater_connector::remedy::DISCARDS;
 use highwater_pipeline_traits::connector::Connectors;
 use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::kind::{Refill, TargetCheck, TargetState, incomplete};

@@ -10,21 +10,18 @@ use highwater_pipeline_traits::connector::{is_history, is_set};
 use highwater_pipeline_traits::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::host::{ALLOWED_PATHS, Permission};
-use highwater_pipeline_traits::internal::Client;
-use highwater_pipeline_traits::kind::internal::{
-    ReceivedTables, SettingChanges, copied_tables, refuse_or_warn,
-};
 use highwater_pipeline_traits::kind::{
-    Draft, Inventory, Refill, ReplicateOptions, Settings, SinkMatch, Target, TargetCheck, Verifier,
-    VerifyOptions, rejected,
+    Draft, Inventory, ReceivedTables, Refill, ReplicateOptions, SettingChanges, Settings,
+    SinkMatch, Target, TargetCheck, Verifier, VerifyOptions, copied_tables, refuse_or_warn,
+    rejected,
 };
 use highwater_pipeline_traits::operator::Operator;
-use highwater_pipeline_traits::remedy;
 use highwater_pipeline_traits::remedy::{RENAME, RETRY, Remedy};
 use highwater_pipeline_traits::selection::qualified;
 use highwater_pipeline_traits::server::Server;
 use highwater_pipeline_traits::server::tables::described_tables;
 use highwater_pipeline_traits::text::{items, plain, safe, segment, shell_word};
+use highwater_pipeline_traits::{Client, remedy};
 use highwater_verify::{Database, Engine, Listed, TableName};
 use rustix::fs::{Access, access};
 use serde_json::{Map, Value};

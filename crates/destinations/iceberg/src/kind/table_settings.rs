@@ -4,7 +4,7 @@ use highwater_cdc::apply::{ColumnType, HISTORY_COLUMNS, SqlType};
 use highwater_connector::{name_part, nearest, patterns};
 use highwater_pipeline_traits::connector::{is_history, is_set};
 use highwater_pipeline_traits::error::{CommandError, Exit};
-use highwater_pipeline_traits::kind::internal::{CatalogColumn, ReceivedTables};
+use highwater_pipeline_traits::kind::{CatalogColumn, ReceivedTables};
 use highwater_pipeline_traits::operator::Operator;
 use highwater_pipeline_traits::text::safe;
 use serde_json::Value;

@@ -22,9 +22,8 @@ use highwater_connector::{
     ConnectorError, Dialect, LogRecord, NO_CASCADE_HEADER, SinkContext, SinkRecord,
     TableDescription, TableKey, schema_topic,
 };
-use highwater_keyed_sink::internal::{Gap, TableEvent};
-use highwater_sink_task::Reporter;
-use highwater_sink_task::internal::offer_id;
+use highwater_keyed_sink::{Gap, TableEvent};
+use highwater_sink_task::{Reporter, offer_id};
 use serde::Deserialize;
 use tokio::runtime::Handle;
 

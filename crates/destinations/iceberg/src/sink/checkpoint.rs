@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use highwater_connector::Generation;
-use highwater_sink_task::internal::KeptRows;
+use highwater_sink_task::KeptRows;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 

@@ -5,8 +5,7 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use highwater_connector::{ConnectorError, TopicPartition};
-use highwater_sink_task::internal::{TakenOffer, offer_id};
-use highwater_sink_task::{Destination, Entry, Round, Traffic, Written};
+use highwater_sink_task::{Destination, Entry, Round, TakenOffer, Traffic, Written, offer_id};
 use tokio::sync::oneshot;
 
 use super::errors::{Result, interrupted};

@@ -3,8 +3,7 @@
 use highwater_cdc::apply::PositionLost;
 use highwater_connector::remedy::{Action, RESTART};
 use highwater_connector::{ConnectorError, ErrorKind};
-use highwater_sink_task::ErrorCodes;
-use highwater_sink_task::internal::Rebuilds;
+use highwater_sink_task::{ErrorCodes, Rebuilds};
 
 use crate::catalog::TableName;
 use crate::error::{INVALID, REJECTED, ROLLED_BACK, UNAVAILABLE};

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use highwater_connector::remedy::Action;
 use highwater_connector::{ConnectorError, Parent};
-use highwater_sink_task::internal::Rebuilds;
+use highwater_sink_task::Rebuilds;
 
 use self::recovery::Stop;
 use super::checkpoint::{Checkpoint, Defect, Stored as _};

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use highwater_cdc::apply::{self, Images, Members, ROW_ID, row_id, runs_action};
 use highwater_cdc::decode::ChangeEvent;
-use highwater_cdc::schema::internal::is_excluded;
+use highwater_cdc::schema::is_excluded;
 use highwater_connector::{CascadeColumn, Column, Dialect, TableDescription};
 use serde_json::value::RawValue;
 

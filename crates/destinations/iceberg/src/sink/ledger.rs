@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_cdc::apply::{Applied, LastRecord, StoredMarks};
 use highwater_connector::Generation;
-use highwater_sink_task::internal::KeptRows;
+use highwater_sink_task::KeptRows;
 use highwater_sink_task::selection::Selection;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -199,7 +199,7 @@ impl LedgerEntry {
 
 #[cfg(test)]
 mod tests {
-    use highwater_keyed_sink::internal::{CopyEvent, CopyState, short_histories};
+    use highwater_keyed_sink::{CopyEvent, CopyState, short_histories};
 
     use super::*;
 

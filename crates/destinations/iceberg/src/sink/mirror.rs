@@ -4,11 +4,10 @@ use std::sync::Arc;
 
 use highwater_cdc::apply::{HistoryEntry, PositionLost, join_keys, key_text};
 use highwater_cdc::decode::{ChangeEvent, Operation};
-use highwater_connector::remedy::Action;
-use highwater_connector::remedy::internal::DISCARDS;
+use highwater_connector::remedy::{Action, DISCARDS};
 use highwater_connector::text::row_data;
 use highwater_connector::{ConnectorError, Generation, LogRecord, TableDescription};
-use highwater_sink_task::internal::Rebuilds;
+use highwater_sink_task::Rebuilds;
 
 use super::checkpoint::{Checkpoint, Defect, Stored as _};
 use super::errors::{Result, bad_record, partition_lost, position_lost};

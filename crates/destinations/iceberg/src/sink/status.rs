@@ -2,12 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use highwater_cdc::internal::PENDING_CASCADES_FACT;
-use highwater_cdc::source::internal::{CodedWarning, warning_code};
-use highwater_connector::remedy::internal::DISCARDS;
+use highwater_cdc::PENDING_CASCADES_FACT;
+use highwater_cdc::source::{CodedWarning, warning_code};
+use highwater_connector::remedy::DISCARDS;
 use highwater_connector::{Fact, Retry, name_part};
-use highwater_sink_task::Reporter;
-use highwater_sink_task::internal::{SWEPT_ROWS_FACT, kept_rows_facts};
+use highwater_sink_task::{Reporter, SWEPT_ROWS_FACT, kept_rows_facts};
 use serde_json::json;
 
 use super::checkpoint::Defect;

@@ -6,9 +6,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use highwater_connector::remedy::Action;
 use highwater_connector::{SinkContext, TopicPartition};
-use highwater_sink_task::internal::rebuilds_of;
 use highwater_sink_task::selection::Selection;
-use highwater_sink_task::{Claim, CommitPolicy, ErrorCodes, Reporter, Store};
+use highwater_sink_task::{Claim, CommitPolicy, ErrorCodes, Reporter, Store, rebuilds_of};
 use tokio::runtime::Handle;
 
 use super::apply::Applier;

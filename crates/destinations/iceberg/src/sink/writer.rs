@@ -6,8 +6,7 @@ use highwater_cdc::apply::{Applied, is_source_envelope};
 use highwater_cdc::decode::{ChangeEvent, Operation, hw_header, stated_format};
 use highwater_cdc::direct::note_progress;
 use highwater_connector::{ConnectorError, Hw, LogRecord, qualified_name};
-use highwater_sink_task::internal::TakenOffer;
-use highwater_sink_task::{Entry, Reporter, Written};
+use highwater_sink_task::{Entry, Reporter, TakenOffer, Written};
 
 use super::apply::direct::{Cancellation, LoadedCopy};
 use super::apply::inquiry::BARRIER_WAIT;

@@ -9,8 +9,9 @@ use highwater_cdc::apply::split_type;
 use highwater_cdc::encode::{Format, JsonEncoder, NameMode, TimeMode};
 use highwater_cdc::rules::events::SimpleTable;
 use highwater_cdc::schema::described_types::{DescribedType, DescribedTypes};
-use highwater_cdc::schema::internal::{is_excluded, may_be_left_out, may_be_masked};
-use highwater_cdc::schema::{ColumnSchema, Key, LogicalType, TableSchema};
+use highwater_cdc::schema::{
+    ColumnSchema, Key, LogicalType, TableSchema, is_excluded, may_be_left_out, may_be_masked,
+};
 use highwater_cdc::{Cell, Op};
 use highwater_connector::{Column, Dialect, TableDescription, name_parts};
 use serde::Deserialize;

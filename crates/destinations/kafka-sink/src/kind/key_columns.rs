@@ -6,8 +6,7 @@
 
 use highwater_cdc::columns::ColumnRules;
 use highwater_connector::{Config, qualified_name};
-use highwater_pipeline_traits::kind::internal::ReceivedTables;
-use highwater_pipeline_traits::kind::rejected;
+use highwater_pipeline_traits::kind::{ReceivedTables, rejected};
 use highwater_verify::{Database, Engine};
 
 use super::CommandResult;

@@ -7,14 +7,14 @@ use highwater_cdc::debezium::destination::{
 use highwater_cdc::rules::events::{MESSAGE_KEY, SIMPLE, outbox};
 use highwater_cdc::rules::shape;
 use highwater_connector::patterns;
+use highwater_pipeline_traits::Client;
 use highwater_pipeline_traits::connector::is_set;
 use highwater_pipeline_traits::endpoint::Endpoint;
 use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::host::{Host, Permission};
-use highwater_pipeline_traits::internal::Client;
-use highwater_pipeline_traits::kind::internal::{ReceivedTables, SettingChanges};
 use highwater_pipeline_traits::kind::{
-    Draft, ReplicateOptions, Settings, SinkMatch, Target, Verifier, VerifyOptions, rejected,
+    Draft, ReceivedTables, ReplicateOptions, SettingChanges, Settings, SinkMatch, Target, Verifier,
+    VerifyOptions, rejected,
 };
 use highwater_pipeline_traits::operator::Operator;
 use highwater_pipeline_traits::server::Server;

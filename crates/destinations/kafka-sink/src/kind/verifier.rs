@@ -6,7 +6,7 @@ use std::sync::mpsc::sync_channel;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use highwater_keyed_sink::internal::LOG_WHOLE_ROWS;
+use highwater_keyed_sink::LOG_WHOLE_ROWS;
 use highwater_pipeline_traits::connector::Connector;
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::kind::{

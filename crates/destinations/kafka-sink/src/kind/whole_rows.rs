@@ -4,12 +4,12 @@
 use std::collections::BTreeSet;
 
 use highwater_connector::qualified_name;
-use highwater_database::internal::{Service, TakesEffect};
-use highwater_pipeline_traits::kind::internal::{ReceivedTable, ReceivedTables, copied_tables};
-use highwater_pipeline_traits::kind::{Draft, rejected};
+use highwater_database::{Service, TakesEffect};
+use highwater_pipeline_traits::kind::{
+    Draft, ReceivedTable, ReceivedTables, copied_tables, rejected,
+};
 use highwater_pipeline_traits::server::Server;
-use highwater_verify::internal::session_of;
-use highwater_verify::{Database, Engine};
+use highwater_verify::{Database, Engine, session_of};
 
 use super::CommandResult;
 

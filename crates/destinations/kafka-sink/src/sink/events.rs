@@ -11,10 +11,10 @@ use std::time::Duration;
 use highwater_cdc::decode::ChangeEvent;
 use highwater_cdc::rules::events::{FirstRows, is_event};
 use highwater_cdc::schema::{CHANGES_REPLACED, MERGED_HEADER};
-use highwater_cdc::source::internal::CodedWarning;
+use highwater_cdc::source::CodedWarning;
 use highwater_connector::LogRecord;
 use highwater_kafka_client::OutgoingRecord;
-use highwater_keyed_sink::internal::{Defect, Gap, TableEvent};
+use highwater_keyed_sink::{Defect, Gap, TableEvent};
 use tokio::time::Instant;
 
 use super::publisher::Publisher;

@@ -16,9 +16,8 @@ use highwater_cdc::apply::Applied;
 use highwater_cdc::decode::ChangeEvent;
 use highwater_connector::text::{hide_row_data, shell_word};
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind, Fact, Hw, LogRecord};
-use highwater_keyed_sink::internal::{TableEvent, decode_entry};
-use highwater_sink_task::Entry;
-use highwater_sink_task::internal::rebuilds_of;
+use highwater_keyed_sink::{TableEvent, decode_entry};
+use highwater_sink_task::{Entry, rebuilds_of};
 
 use super::TrailItem;
 use super::outbox::OutboxRole;

@@ -4,13 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use highwater_cdc::ReadReason;
 use highwater_cdc::decode::ChangeEvent;
-use highwater_cdc::internal::ReadReason;
 use highwater_connector::LogRecord;
 use highwater_kafka_client::OutgoingRecord;
-use highwater_keyed_sink::internal::{CopyEvent, Defect, TableEvent};
-use highwater_sink_task::Round;
-use highwater_sink_task::internal::{Removal, ReplacingRead, review};
+use highwater_keyed_sink::{CopyEvent, Defect, TableEvent};
+use highwater_sink_task::{Removal, ReplacingRead, Round, review};
 use tokio::time::timeout;
 
 use super::publisher::Publisher;

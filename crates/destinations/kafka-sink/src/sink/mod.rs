@@ -28,7 +28,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use highwater_cdc::rules::events::outbox::message::TrailMessage;
 use highwater_connector::{Hw, Problem, SinkContext, SinkRecord, TopicPartition};
-use highwater_keyed_sink::internal::{CopyEvent, Defect};
+use highwater_keyed_sink::{CopyEvent, Defect};
 use highwater_sink_task::selection::Selection;
 use highwater_sink_task::{Claim, CommitPolicy, Decoded, ErrorCodes, Reader, Reporter, Store};
 

@@ -16,9 +16,8 @@ use highwater_connector::{
     TopicPartition,
 };
 use highwater_kafka_client::{OutgoingRecord, partition_of};
-use highwater_keyed_sink::internal::{Defect, decode_entry, describe};
-use highwater_sink_task::internal::rebuilds_of;
-use highwater_sink_task::{Destination, Entry, Reporter, Round, Traffic, Written};
+use highwater_keyed_sink::{Defect, decode_entry, describe};
+use highwater_sink_task::{Destination, Entry, Reporter, Round, Traffic, Written, rebuilds_of};
 
 use super::events::EventState;
 use super::holds::TableHolds;

@@ -16,8 +16,8 @@ use std::time::Duration;
 
 use highwater_cdc::decode::ChangeEvent;
 use highwater_connector::{ConnectorError, ErrorKind, Hw, LogRecord, SinkContext, SinkRecord};
-use highwater_keyed_sink::internal::Defect;
-use highwater_sink_task::internal::rebuilds_of;
+use highwater_keyed_sink::Defect;
+use highwater_sink_task::rebuilds_of;
 use tokio::time::timeout;
 
 use super::publisher::Publisher;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_keyed_sink::internal::{CopyEvent, Defect, Rereads};
+use highwater_keyed_sink::{CopyEvent, Defect, Rereads};
 use highwater_sink_task::Round;
 use tokio::time::Instant;
 

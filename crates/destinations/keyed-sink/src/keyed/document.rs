@@ -8,9 +8,8 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 
 use highwater_cdc::rules::events::SimpleType;
-use highwater_cdc::schema::LogicalType;
 use highwater_cdc::schema::described_types::{DescribedType, DescribedTypes};
-use highwater_cdc::schema::internal::is_excluded;
+use highwater_cdc::schema::{LogicalType, is_excluded};
 use highwater_connector::text::row_data;
 use highwater_connector::{Column, Dialect, JsonScanner, TableDescription};
 use serde_json::value::RawValue;

@@ -20,7 +20,6 @@ use super::pattern::{KeyPattern, Resemblance};
 /// The characters that a store accepts in an id.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Alphabet {
     /// All characters.
     Any,
@@ -139,7 +138,6 @@ impl IdFormat {
     }
 
     /// Returns the key of a template's id. A plain id can be a hash, and has none.
-    #[doc(hidden)]
     pub fn key_of(&self, id: &str) -> Option<Vec<String>> {
         match &self.0 {
             Form::Pattern(pattern) => pattern.key_of(id),

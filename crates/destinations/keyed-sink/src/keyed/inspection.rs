@@ -10,8 +10,7 @@ mod documents;
 use std::collections::BTreeMap;
 
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::kind::internal::DocumentOutline;
-use highwater_pipeline_traits::kind::{Defect, Inventory};
+use highwater_pipeline_traits::kind::{Defect, DocumentOutline, Inventory};
 use highwater_pipeline_traits::selection::qualified;
 use highwater_verify::{
     Cause, Error, NestedTable, StoredRow, StreamedColumn, StreamedTarget, TableName,
@@ -56,7 +55,6 @@ pub trait KeyedReader {
 
 /// The copies in a store. Each call reads the state again, because the sink may have committed since.
 #[derive(Clone)]
-#[non_exhaustive]
 pub struct KeyedCopies<R> {
     reader: R,
 }

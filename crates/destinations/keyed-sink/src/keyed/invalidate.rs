@@ -16,11 +16,10 @@ use async_trait::async_trait;
 use highwater_cdc::apply::{Applied, Descriptions};
 use highwater_cdc::decode::{ChangeEvent, Operation};
 use highwater_cdc::rules::shape::is_cascade_only;
-use highwater_cdc::source::internal::warning_code;
-use highwater_connector::internal::{RebuildLedger, RebuildStore};
+use highwater_cdc::source::warning_code;
 use highwater_connector::{
-    Generation, LogRecord, NO_CASCADE_HEADER, SinkContext, TableDescription, TopicPartition,
-    schema_topic,
+    Generation, LogRecord, NO_CASCADE_HEADER, RebuildLedger, RebuildStore, SinkContext,
+    TableDescription, TopicPartition, schema_topic,
 };
 use highwater_sink_task::selection::Selection;
 use highwater_sink_task::{
@@ -43,7 +42,6 @@ const BATCH_RECORDS: usize = 10_000;
 
 /// The [`Store`] of one connector. It reads original records, so the connector must reject
 /// transforms.
-#[non_exhaustive]
 pub struct InvalidatingSink<C> {
     cache: C,
     selection: Selection,

@@ -11,8 +11,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use highwater_connector::internal::SourceReads;
-use highwater_connector::schema_topic;
+use highwater_connector::{SourceReads, schema_topic};
 use tokio::time::Instant;
 
 use super::writer::KeyedWriter;

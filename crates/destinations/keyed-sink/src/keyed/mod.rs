@@ -36,7 +36,6 @@ mod document;
 mod ids;
 mod inspection;
 mod invalidate;
-#[doc(hidden)]
 pub mod layer;
 mod layout;
 mod leftovers;
@@ -95,12 +94,10 @@ pub const WRITE_MODE: ConfigKey = ConfigKey::new(
 );
 
 /// The most records in a batch. Unless they are very small, their size ends it first.
-#[doc(hidden)]
 pub const BATCH_RECORDS: usize = 32_000;
 
 /// The [`Store`] of one connector. It reads original records, so the connector must reject
 /// transforms.
-#[non_exhaustive]
 pub struct KeyedSink<S> {
     connector: String,
     store: S,
@@ -277,7 +274,6 @@ async fn is_beyond_retention(
 
 /// Tells records from the entries that only move the checkpoint. The writer decodes them, because
 /// an event borrows from its record.
-#[non_exhaustive]
 pub struct RecordMarker;
 
 /// The result of [`RecordMarker`].

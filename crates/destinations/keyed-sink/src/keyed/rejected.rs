@@ -40,8 +40,8 @@ pub struct RejectedRows {
     overflow_reason: String,
 }
 
-#[doc(hidden)]
 impl RejectedRows {
+    /// Returns true if no row is listed as rejected.
     pub fn is_empty(&self) -> bool {
         self.recent.is_empty() && self.earlier.is_empty() && !self.has_overflow()
     }
@@ -90,6 +90,7 @@ impl RejectedRows {
         self.earlier.remove(id);
     }
 
+    /// Notes that a snapshot of the table has begun.
     pub fn begin_snapshot(&mut self) {
         self.earlier.append(&mut self.recent);
         self.has_earlier_overflow |= std::mem::take(&mut self.has_recent_overflow);

@@ -7,12 +7,11 @@
 
 use std::collections::BTreeMap;
 
-use highwater_cdc::internal::PENDING_CASCADES_FACT;
-use highwater_cdc::source::internal::warning_code;
+use highwater_cdc::PENDING_CASCADES_FACT;
+use highwater_cdc::source::warning_code;
 use highwater_connector::Fact;
-use highwater_connector::remedy::Action;
-use highwater_connector::remedy::internal::DISCARDS;
-use highwater_sink_task::internal::rebuilds_of;
+use highwater_connector::remedy::{Action, DISCARDS};
+use highwater_sink_task::rebuilds_of;
 use serde_json::json;
 
 use super::KeyedStore;

@@ -21,12 +21,13 @@ use crate::state::{CopyEvent, CopyState, Defect};
 
 const VERSION: u32 = 1;
 
+/// The state that a sink saves in its store.
 #[derive(Clone, Default, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct SavedState {
     version: u32,
     /// The connector and its trail.
     pub owner: String,
+    /// The position from which a restart continues.
     pub checkpoint: StoredCheckpoint,
     /// The data that the sink's selection has left out, by table id.
     pub omissions: BTreeMap<String, String>,
@@ -37,17 +38,19 @@ pub struct SavedState {
     pub layer: Option<serde_json::Value>,
 }
 
-#[doc(hidden)]
 impl SavedState {
+    /// Creates the state of a sink that has applied nothing.
     pub fn new(owner: &str) -> Self {
         Self { version: VERSION, owner: owner.to_owned(), ..Self::default() }
     }
 
+    /// Parses a saved state.
     pub fn parse(json: &str) -> Result<Self, String> {
         let state = serde_json::from_str::<Self>(json).ok().filter(|it| it.version == VERSION);
         state.ok_or_else(|| "the target has a state that this release cannot read".to_owned())
     }
 
+    /// Returns the state as it is saved.
     pub fn to_json(&self) -> String {
         // Strings and numbers always serialise.
         serde_json::to_string(self).unwrap_or_default()
@@ -84,9 +87,10 @@ impl SavedState {
     }
 }
 
+/// The saved state of one table.
 #[derive(Clone, Default, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct CopiedTable {
+    /// The table's progress and defects.
     pub copy: Table,
     /// The source's column for each of the copy's fields.
     pub columns: Vec<Column>,

@@ -10,7 +10,7 @@
 //! snapshots.
 
 use highwater_connector::LogRecord;
-use highwater_sink_task::internal::{KeptRows, Removal, ReplacingRead, review};
+use highwater_sink_task::{KeptRows, Removal, ReplacingRead, review};
 
 use super::rejected::RejectedRows;
 use super::saved::CopiedTable;

@@ -22,7 +22,6 @@ use crate::Result;
 /// such as the timestamp `infinity` or the number `NaN`, is a string with the source's text.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum FieldType {
     /// `true` or `false`.
     Boolean,
@@ -50,7 +49,6 @@ pub enum FieldType {
 
 /// A member of a table's documents.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Field {
     /// The column's name, after the destination's renames.
     pub name: String,
@@ -88,7 +86,6 @@ impl Field {
 /// The place of a table's documents. The sink saves it, and moves the copy if the settings change
 /// it.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Address {
     /// The name of the index or collection. Empty if all tables share one set of ids.
     pub container: String,
@@ -111,7 +108,6 @@ impl Address {
 
 /// The copy of a source table.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Table {
     /// The qualified name, after the destination's renames.
     pub name: String,
@@ -147,7 +143,6 @@ pub type Write = (String, Option<String>);
 
 /// A document that the store has not accepted.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Rejection {
     /// The document's position among the writes.
     pub index: usize,
@@ -171,7 +166,6 @@ impl Rejection {
 
 /// A part of a list of ids.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct IdPage {
     /// The ids. A page can be empty even if it is not the last.
     pub ids: Vec<String>,
@@ -343,11 +337,9 @@ pub trait KeyedStore: Clone + Send + Sync + 'static {
     }
 
     /// Receives the task's services from a layer in front of this store, before the claim.
-    #[doc(hidden)]
     fn note_claimant(&mut self, _claimant: &Claimant) {}
 
     /// Returns the store's further hooks, if it is a layer in front of another store.
-    #[doc(hidden)]
     fn layer(&mut self) -> Option<&mut dyn Layer> {
         None
     }

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use highwater_cdc::schema::internal::is_excluded;
+use highwater_cdc::schema::is_excluded;
 use highwater_connector::{TableDescription, schema_topic};
 use highwater_sink_task::Traffic;
 use tokio::time::Instant;

@@ -22,9 +22,8 @@ use highwater_connector::{
     ConnectorError, ErrorKind, Generation, LogRecord, NO_CASCADE_HEADER, SinkContext, SinkRecord,
     TopicPartition,
 };
-use highwater_sink_task::internal::rebuilds_of;
 use highwater_sink_task::selection::Selection;
-use highwater_sink_task::{Destination, Entry, Reporter, Round, Traffic, Written};
+use highwater_sink_task::{Destination, Entry, Reporter, Round, Traffic, Written, rebuilds_of};
 
 use super::document::{key_label, without};
 use super::layout::{ChangedRows, Layout};

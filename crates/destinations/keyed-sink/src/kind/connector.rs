@@ -8,10 +8,9 @@ use std::collections::BTreeMap;
 use std::marker::PhantomData;
 
 use async_trait::async_trait;
-use highwater_connector::internal::{AttemptContent, SampleRow};
 use highwater_connector::{
-    Attempt, Config, ConfigDef, ConnectorError, ErrorKind, Problem, Replay, SinkConnector,
-    SinkTask, TopicPartition, WorkerOptions,
+    Attempt, AttemptContent, Config, ConfigDef, ConnectorError, ErrorKind, Problem, Replay,
+    SampleRow, SinkConnector, SinkTask, TopicPartition, WorkerOptions,
 };
 use highwater_pipeline_traits::host::Host;
 use highwater_pipeline_traits::kind::Settings;

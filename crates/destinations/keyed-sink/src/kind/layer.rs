@@ -5,7 +5,7 @@
 
 use highwater_connector::{Config, ConfigKey, Problem, SinkTask};
 use highwater_pipeline_traits::host::Host;
-use highwater_pipeline_traits::kind::internal::DocumentOutline;
+use highwater_pipeline_traits::kind::DocumentOutline;
 use highwater_pipeline_traits::operator::Operator;
 use highwater_sink_task::selection::Selection;
 

@@ -42,10 +42,9 @@ use highwater_connector::{AllowedPaths, SinkConnector};
 use highwater_pipeline_traits::endpoint::TARGET_PASSWORD;
 use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::host::Host;
-use highwater_pipeline_traits::kind::internal::{DOCUMENTS, DocumentOutline};
 use highwater_pipeline_traits::kind::{
-    DestinationRequest, Draft, Form, Naming, Needs, Place, Settings, SinkUrl, Target, TargetKind,
-    Verifier, setting,
+    DOCUMENTS, DestinationRequest, DocumentOutline, Draft, Form, Naming, Needs, Place, Settings,
+    SinkUrl, Target, TargetKind, Verifier, setting,
 };
 use highwater_pipeline_traits::login::Login;
 use highwater_pipeline_traits::operator::Operator;
@@ -214,10 +213,12 @@ impl<K: StoreKind, L: DocumentLayer> TargetKind for KeyedKind<K, L> {
             false => Self::parse_url(&format!("{}{text}", self.scheme()))?,
         };
 
-        let mut login = Login::default();
-        // The operation's URL has no password either, because that is passed as a variable.
-        login.url = url.shown();
-        login.shown = url.shown();
+        let mut login = Login {
+            // The operation's URL has no password either, because that is passed as a variable.
+            url: url.shown(),
+            shown: url.shown(),
+            ..Default::default()
+        };
         let password = url.password.unwrap_or_else(|| request.secret.clone());
         login.variables.insert(TARGET_PASSWORD.to_owned(), password);
         Ok(login)

@@ -4,8 +4,7 @@ use std::collections::HashSet;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::mpsc::{SyncSender, sync_channel};
 
-use highwater_pipeline_traits::kind::INCOMPLETE;
-use highwater_pipeline_traits::kind::internal::DocumentOutline;
+use highwater_pipeline_traits::kind::{DocumentOutline, INCOMPLETE};
 
 use super::StoreKind;
 use super::settings::StoreSettings;

@@ -12,8 +12,7 @@ use highwater_connector::{Config, ConfigDef, ConfigKey, ConnectorError, KeyType,
 use highwater_net::tls::{ClientTls, Pem, PemPlace};
 use highwater_pipeline_traits::error::{CommandError, Exit, listed};
 use highwater_pipeline_traits::host::Host;
-use highwater_pipeline_traits::kind::internal::AUDIT_KEYS;
-use highwater_pipeline_traits::kind::{Settings, rejected};
+use highwater_pipeline_traits::kind::{AUDIT_KEYS, Settings, rejected};
 use highwater_pipeline_traits::remedy;
 use highwater_pipeline_traits::remedy::RETRY;
 use highwater_pipeline_traits::text::plain;

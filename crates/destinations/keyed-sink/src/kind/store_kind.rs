@@ -8,8 +8,9 @@
 //! is its index or its form of keys. A `Host` is the Highwater server, as opposed to the product's.
 
 use async_trait::async_trait;
-use highwater_connector::internal::{AttemptContent, SampleRow};
-use highwater_connector::{Attempt, Config, ConfigKey, Problem, SinkTask};
+use highwater_connector::{
+    Attempt, AttemptContent, Config, ConfigKey, Problem, SampleRow, SinkTask,
+};
 use highwater_net::tls::ClientTls;
 use highwater_pipeline_traits::host::Host;
 use highwater_pipeline_traits::kind::{Form, Settings};
@@ -111,13 +112,11 @@ pub trait StoreKind: Send + Sync + 'static {
     }
 
     /// Sends a test request. Only a webhook has one.
-    #[doc(hidden)]
     async fn send_test(_store: &Self::Store) -> Result<Option<Attempt>> {
         Ok(None)
     }
 
     /// Sends a made-up row. Only a webhook takes one.
-    #[doc(hidden)]
     async fn send_sample(
         _store: &Self::Store,
         _sample: &SampleRow,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use highwater_connector::{Config, Problem, name_parts};
-use highwater_pipeline_traits::kind::internal::names_table;
+use highwater_pipeline_traits::kind::names_table;
 
 use crate::keyed::Table;
 

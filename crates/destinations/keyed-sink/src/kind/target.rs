@@ -15,15 +15,13 @@ use std::marker::PhantomData;
 
 use async_trait::async_trait;
 use highwater_connector::{name_parts, patterns};
+use highwater_pipeline_traits::Client;
 use highwater_pipeline_traits::endpoint::{Endpoint, TARGET_PASSWORD};
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::host::{Host, Permission};
-use highwater_pipeline_traits::internal::Client;
-use highwater_pipeline_traits::kind::internal::{
-    DOCUMENTS, DocumentOutline, SettingChanges, copied_tables,
-};
 use highwater_pipeline_traits::kind::{
-    Draft, ReplicateOptions, Settings, SinkMatch, Target, Verifier, VerifyOptions, rejected,
+    DOCUMENTS, DocumentOutline, Draft, ReplicateOptions, SettingChanges, Settings, SinkMatch,
+    Target, Verifier, VerifyOptions, copied_tables, rejected,
 };
 use highwater_pipeline_traits::operator::Operator;
 use highwater_pipeline_traits::server::Server;

@@ -194,9 +194,7 @@ async fn existing_keys_need_a_consent_that_a_restart_cannot_repeat() {
 
 #[tokio::test]
 async fn a_takeover_adopts_no_keys_of_others() {
-    let mut options = ReplicateOptions::default();
-    options.overwrite = true;
-    options.is_takeover = true;
+    let options = ReplicateOptions { overwrite: true, is_takeover: true, ..Default::default() };
     assert_eq!(occupied(&["a:x"], &options).await, Some(0));
     assert_eq!(occupied(&["a:17"], &options).await, None);
 }

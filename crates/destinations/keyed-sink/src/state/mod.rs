@@ -12,7 +12,7 @@ mod histories;
 #[cfg(test)]
 mod tests;
 
-use highwater_sink_task::internal::KeptRows;
+use highwater_sink_task::KeptRows;
 use serde::{Deserialize, Serialize};
 
 pub use self::histories::short_histories;

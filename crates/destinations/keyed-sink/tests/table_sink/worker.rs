@@ -1,10 +1,9 @@
 //! The services of a worker whose source is idle. The tests of `highwater-documents` use this file too.
 
 use async_trait::async_trait;
-use highwater_connector::internal::{RebuildEdit, RebuildLedger, RebuildStore, SourceReads};
 use highwater_connector::{
-    ConnectorError, Receipt, RemovalEvidence, RestartHistory, SinkContext, SinkRecord,
-    TableDescription, TopicPartition,
+    ConnectorError, RebuildEdit, RebuildLedger, RebuildStore, Receipt, RemovalEvidence,
+    RestartHistory, SinkContext, SinkRecord, SourceReads, TableDescription, TopicPartition,
 };
 use parking_lot::Mutex;
 

@@ -15,7 +15,6 @@ use crate::selection::{EXCLUDED_TABLES, Selection};
 
 /// A promise that every destination keeps.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Scenario {
     /// Inserts, updates, deletes and truncates take effect in order.
     RowChanges,

@@ -7,9 +7,8 @@
 //! `run_until_incomplete` runs until the trail is durable and the sink reports exactly the given table as
 //! incomplete, or no table for `None`. `assert_notes` compares the sorted notes in the target.
 
-use highwater_cdc::defaults;
-use highwater_cdc::internal::DirectSinks;
 use highwater_cdc::schema::CHANGES_REPLACED;
+use highwater_cdc::{DirectSinks, defaults};
 use serde_json::Value::Null;
 
 use super::Subject;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use highwater_cdc::decode::Operation;
-use highwater_connector::internal::{SourceReads, TableRebuild};
+use highwater_connector::{SourceReads, TableRebuild};
 
 /// The number of failed reads of a table after which one task gives up (rule R8).
 const MAX_FAILURES: u32 = 3;

@@ -14,13 +14,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
+use highwater_cdc::ReadReason;
 use highwater_cdc::decode::{ChangeEvent, Operation};
-use highwater_cdc::internal::ReadReason;
-use highwater_cdc::source::internal::{CodedWarning, warning_code};
-use highwater_connector::internal::{RebuildLedger, RebuildStore, TableRebuild};
+use highwater_cdc::source::{CodedWarning, warning_code};
 use highwater_connector::text::shell_word;
 use highwater_connector::{
-    ConnectorError, ErrorKind, Fact, LogRecord, SinkContext, TopicPartition,
+    ConnectorError, ErrorKind, Fact, LogRecord, RebuildLedger, RebuildStore, SinkContext,
+    TableRebuild, TopicPartition,
 };
 use parking_lot::Mutex;
 

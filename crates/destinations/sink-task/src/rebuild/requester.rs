@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use highwater_connector::internal::{SourceReads, TableRebuild};
+use highwater_connector::{SourceReads, TableRebuild};
 
 use super::Rebuilds;
 use super::decision::{Attempts, RebuildStep, next_steps};

@@ -1,7 +1,7 @@
 //! Decides whether a read (a snapshot of a whole table) has consent, and whether it may remove rows
 //! from the copy. No I/O.
 
-use highwater_cdc::internal::ReadReason;
+use highwater_cdc::ReadReason;
 use highwater_connector::RestartHistory;
 use serde::{Deserialize, Serialize};
 

@@ -10,7 +10,7 @@ mod kept_rows;
 mod tests;
 
 use highwater_cdc::decode::ChangeEvent;
-use highwater_cdc::internal::{ReadReason, has_hidden_rows};
+use highwater_cdc::{ReadReason, has_hidden_rows};
 use highwater_connector::{LogRecord, RestartHistory, SinkContext};
 
 use self::decision::{Evidence, Grounds};

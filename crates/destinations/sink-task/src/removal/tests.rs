@@ -1,4 +1,4 @@
-use highwater_cdc::internal::ReadReason::{self, Baseline, Change, First, Gap, Requested};
+use highwater_cdc::ReadReason::{self, Baseline, Change, First, Gap, Requested};
 use highwater_connector::{LastMove, RestartHistory};
 
 use super::KeptRows;
@@ -9,10 +9,7 @@ const BEFORE_MOVE: i64 = MOVED_AT_MS - 1;
 const AFTER_MOVE: i64 = MOVED_AT_MS + 1;
 
 fn reset(is_automatic: bool) -> Option<LastMove> {
-    let mut moved = LastMove::default();
-    moved.at_ms = MOVED_AT_MS;
-    moved.is_automatic = is_automatic;
-    moved.is_reset = true;
+    let moved = LastMove { at_ms: MOVED_AT_MS, is_automatic, is_reset: true };
     Some(moved)
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_cdc::internal::retain_cells;
+use highwater_cdc::retain_cells;
 
 use super::selector::TableDecision;
 

@@ -12,7 +12,7 @@ use highwater_cdc::rules::events::{When, is_event};
 use highwater_cdc::rules::shape::{ShapeError, TrailShaper, without_statements};
 use highwater_cdc::rules::{Aliases, Warning};
 use highwater_cdc::schema::CHANGES_REPLACED;
-use highwater_cdc::source::internal::CodedWarning;
+use highwater_cdc::source::CodedWarning;
 use highwater_connector::{LogRecord, TableKey};
 
 use super::selector::TableDecision;

@@ -26,10 +26,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use highwater_cdc::columns::ColumnRules;
 use highwater_cdc::filter::{NameFilter, Patterns};
-use highwater_cdc::internal::{DROPPED_EXCLUSIONS, DroppedExclusions};
 use highwater_cdc::rules::Lineage;
 use highwater_cdc::rules::events::When;
 use highwater_cdc::rules::shape::{self, DestinationShape, ShapeError, TableShape};
+use highwater_cdc::{DROPPED_EXCLUSIONS, DroppedExclusions};
 use highwater_connector::Importance::Medium;
 use highwater_connector::KeyType::{self, List};
 use highwater_connector::{Config, ConfigKey, Problem, WorkerOptions, keys, name_parts, patterns};
@@ -169,7 +169,6 @@ impl Selection {
 }
 
 /// The shaping rules, for Highwater's other crates. These methods can change in any release.
-#[doc(hidden)]
 impl Selection {
     /// Returns the selection of a destination of events, which no snapshot fills or repairs.
     #[must_use]
@@ -187,6 +186,7 @@ impl Selection {
         self.events.is_some()
     }
 
+    /// Returns the destination's rules for rows and values.
     pub const fn shape(&self) -> &DestinationShape {
         &self.shape
     }

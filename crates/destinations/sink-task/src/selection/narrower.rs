@@ -28,16 +28,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use highwater_cdc::apply::internal::EnvelopePatterns;
-use highwater_cdc::apply::is_source_envelope;
-use highwater_cdc::decode::internal::JournalField;
-use highwater_cdc::decode::{ChangeEvent, Operation, stated_format};
-use highwater_cdc::internal::ReadReason;
+use highwater_cdc::ReadReason;
+use highwater_cdc::apply::{EnvelopePatterns, is_source_envelope};
+use highwater_cdc::decode::{ChangeEvent, JournalField, Operation, stated_format};
 use highwater_cdc::rules::events::outbox::message::TrailMessage;
 use highwater_cdc::rules::shape::{self, ShapeError};
 use highwater_cdc::schema::{SchemaAction, SchemaChange};
-use highwater_cdc::source::internal::{CodedWarning, warning_code};
-use highwater_connector::remedy::internal::DISCARDS;
+use highwater_cdc::source::{CodedWarning, warning_code};
+use highwater_connector::remedy::DISCARDS;
 use highwater_connector::{
     ConnectorError, ErrorKind, Fact, Generation, Hw, LogRecord, SinkContext, SinkRecord,
     TopicPartition, schema_topic,

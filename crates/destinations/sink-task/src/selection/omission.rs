@@ -5,8 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_cdc::decode::Operation;
-use highwater_cdc::decode::internal::JournalField;
+use highwater_cdc::decode::{JournalField, Operation};
 use serde::{Deserialize, Serialize};
 
 use super::selector::TableDecision;

@@ -7,12 +7,12 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use highwater_cdc::columns::{ColumnName, SourceTable};
-use highwater_cdc::decode::internal::JournalField;
+use highwater_cdc::decode::JournalField;
 use highwater_cdc::generated::Inputs;
-use highwater_cdc::internal::{WithheldPart, excluded_column};
 use highwater_cdc::rules::Lineage;
 use highwater_cdc::rules::shape::{ShapeError, TableShape};
 use highwater_cdc::schema::{ObservedColumns, SchemaChange, SchemaHistory};
+use highwater_cdc::{WithheldPart, excluded_column};
 use highwater_connector::{
     Column, HiddenColumn, Parent, TableDescription, TableIdentity, TableKey,
 };
@@ -279,7 +279,6 @@ impl Selector {
     }
 
     /// Returns the shape of a described table, if a rule applies to it.
-    #[doc(hidden)]
     pub fn shape_of(&self, table: &str) -> Option<&Result<Arc<TableShape>, ShapeError>> {
         self.current_by_name(table)?.shape.as_ref()
     }
@@ -475,7 +474,6 @@ impl Selector {
 
     /// Returns the tables and columns that the sink does not receive, in every version. A name
     /// stands for a missing id.
-    #[doc(hidden)]
     pub fn withheld(&self) -> BTreeSet<WithheldPart> {
         let mut parts = BTreeSet::new();
         for decision in self.versions.values() {

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use highwater_cdc::rules::shape::{STOPPED, ShapeError};
-use highwater_cdc::source::internal::CodedWarning;
+use highwater_cdc::source::CodedWarning;
 use highwater_connector::Fact;
 
 use super::Selector;

@@ -1,10 +1,9 @@
 //! Finds out what a database's administrator may do, so that printed statements work for them. The
 //! first user of a managed service is no superuser.
 
-use highwater_database::internal::{Service, TakesEffect};
+use highwater_database::{Service, TakesEffect};
 use highwater_pipeline_traits::error::CommandError;
-use highwater_verify::internal::session_of;
-use highwater_verify::{Cause, Database, Engine};
+use highwater_verify::{Cause, Database, Engine, session_of};
 
 use crate::shared::target::ShownGrants;
 

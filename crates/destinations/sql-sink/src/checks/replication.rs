@@ -8,22 +8,19 @@ use highwater_cdc::defaults;
 use highwater_cdc::schema::FOLLOW_IDS_KEY;
 use highwater_connector::definitions::{Definitions, Detail};
 use highwater_connector::remedy::Action;
-use highwater_database::Address;
-use highwater_database::internal::SessionKeeper;
+use highwater_database::{Address, SessionKeeper};
+use highwater_pipeline_traits::Client;
 use highwater_pipeline_traits::connector::{Connector, Pipeline, is_set};
 use highwater_pipeline_traits::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::host::Permission;
-use highwater_pipeline_traits::internal::Client;
-use highwater_pipeline_traits::kind::internal::{ReceivedTables, SettingChanges, copied_tables};
 use highwater_pipeline_traits::kind::{
-    CutoverLog, CutoverTarget, Draft, SchemaLevel, Settings, SinkMatch, Target, TargetCheck,
-    Verifier, VerifyOptions, name_taken, rejected,
+    CutoverLog, CutoverTarget, Draft, ReceivedTables, SchemaLevel, SettingChanges, Settings,
+    SinkMatch, Target, TargetCheck, Verifier, VerifyOptions, copied_tables, name_taken, rejected,
 };
 use highwater_pipeline_traits::operator::Operator;
 use highwater_pipeline_traits::remedy::Choice;
-use highwater_pipeline_traits::selection::internal::with_present_names;
-use highwater_pipeline_traits::selection::{Narrowing, qualified};
+use highwater_pipeline_traits::selection::{Narrowing, qualified, with_present_names};
 use highwater_pipeline_traits::server::Server;
 use highwater_pipeline_traits::server::configs::changed_keys;
 use highwater_pipeline_traits::text::{plain, safe, shell_word};

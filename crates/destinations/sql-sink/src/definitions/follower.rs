@@ -9,8 +9,7 @@ use std::time::{Duration, Instant};
 
 use highwater_connector::remedy::Action;
 use highwater_connector::{ConnectorError, Dialect, Retry, SinkContext, schema_topic};
-use highwater_database::ReadOnlySession;
-use highwater_database::internal::SessionKeeper;
+use highwater_database::{ReadOnlySession, SessionKeeper};
 
 use super::changes::{CreatedEffect, CreatedObjects};
 use super::foreign::DefinitionConverter;

@@ -1,7 +1,7 @@
 //! Applies queued records within the open target transaction. If the target rejects a batch, finds
 //! the record that caused the error.
 
-use highwater_cdc::internal::SpareConnections;
+use highwater_cdc::SpareConnections;
 use highwater_connector::{Retry, TopicPartition};
 
 use super::cascade::{write_stages, write_with_actions};

@@ -1,7 +1,6 @@
 //! Reports the sink's PostgreSQL connections that have fallen back to clear text.
 
-use highwater_database::Address;
-use highwater_database::internal::tls_fallback_warning;
+use highwater_database::{Address, tls_fallback_warning};
 
 use crate::shared::settings::Settings;
 

@@ -6,7 +6,7 @@
 use std::collections::HashSet;
 
 use highwater_connector::remedy;
-use highwater_connector::remedy::internal::DISCARDS;
+use highwater_connector::remedy::DISCARDS;
 
 use super::{Entry, Item};
 use crate::error::{SinkError, bad_record};

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use highwater_connector::remedy::RESTART;
-use highwater_sink_task::internal::{KeptRows, Removal, ReplacingRead, review, review_truncation};
+use highwater_sink_task::{KeptRows, Removal, ReplacingRead, review, review_truncation};
 
 use super::session::WriteSession;
 use super::untolerated;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use highwater_connector::{Retry, SinkContext};
-use highwater_sink_task::internal::Rebuilds;
+use highwater_sink_task::Rebuilds;
 
 use crate::definitions::{CreationStore, Obstacles};
 use crate::error::{Result, SinkError};

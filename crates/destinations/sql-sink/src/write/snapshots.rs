@@ -4,7 +4,7 @@
 //! A snapshot replaces a table's rows. In a table with a key, the rows that it did not deliver are
 //! deleted (swept) at its end. A table without a key is emptied at its beginning.
 
-use highwater_sink_task::internal::{ReplacingRead, review};
+use highwater_sink_task::{ReplacingRead, review};
 
 use super::grouping::keyless_read;
 use super::migration::has_defaults;

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use highwater_cdc::source::internal::{CodedWarning, warning_code};
+use highwater_cdc::source::{CodedWarning, warning_code};
 use highwater_connector::Fact;
-use highwater_connector::remedy::internal::DISCARDS;
+use highwater_connector::remedy::DISCARDS;
 use highwater_connector::text::hide_row_data;
-use highwater_sink_task::Reporter;
-use highwater_sink_task::internal::{
-    KeptRows, REPAIRED_ROWS_FACT, SWEPT_ROWS_FACT, kept_rows_facts,
+use highwater_sink_task::{
+    KeptRows, REPAIRED_ROWS_FACT, Reporter, SWEPT_ROWS_FACT, kept_rows_facts,
 };
 use jiff::Timestamp;
 use tokio::sync::watch;

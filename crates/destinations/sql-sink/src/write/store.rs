@@ -5,9 +5,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use highwater_cdc::apply::Applied;
 use highwater_connector::{ConnectorError, SinkContext, TopicPartition};
-use highwater_sink_task::internal::rebuilds_of;
 use highwater_sink_task::selection::Selection;
-use highwater_sink_task::{Claim, CommitPolicy, ErrorCodes, Reporter, Store};
+use highwater_sink_task::{Claim, CommitPolicy, ErrorCodes, Reporter, Store, rebuilds_of};
 use tokio::sync::watch;
 
 use super::apply::Applier;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use axum::http::HeaderValue;
 use clap::Args;
-use highwater_access::{Authorization, Password};
+use highwater_access::{AuthorizationHeader, Password};
 use highwater_net::tls::{ClientTls, Pem, PemPlace};
 use highwater_pipeline_traits::error::CommandError;
 
@@ -52,7 +52,7 @@ impl LoginArguments {
     pub(crate) fn authorization(&self) -> Result<Option<HeaderValue>, CommandError> {
         let variable = |name| std::env::var(name).ok().filter(|text| !text.is_empty());
         let credentials = match (&self.token_file, &self.login) {
-            (Some(path), _) => Authorization::Bearer(read_secret(path)?.into()),
+            (Some(path), _) => AuthorizationHeader::Bearer(read_secret(path)?.into()),
             (None, Some(name)) => {
                 let password = match &self.login_password_file {
                     Some(path) => read_secret(path)?,
@@ -64,10 +64,10 @@ impl LoginArguments {
                     ))
                     .remedy("use a token: highwater user token NAME"));
                 }
-                Authorization::Basic(name.clone(), Password::new(password.as_bytes()))
+                AuthorizationHeader::Basic(name.clone(), Password::new(password.as_bytes()))
             }
             (None, None) => match variable(TOKEN) {
-                Some(token) => Authorization::Bearer(token.into()),
+                Some(token) => AuthorizationHeader::Bearer(token.into()),
                 None => return Ok(None),
             },
         };

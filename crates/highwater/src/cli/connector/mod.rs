@@ -12,12 +12,11 @@ pub(crate) mod status;
 use std::time::{Duration, Instant};
 
 use axum::http::Method;
-use highwater_api::Received;
-use highwater_api::internal::ConnectorState;
+use highwater_api::{ConnectorState, Received};
 use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::server::watch::{Watch, resume};
 use highwater_pipeline_traits::text::or_dash;
-use highwater_reports::internal::{ConnectorPart, DetailedStatus, SourceHold};
+use highwater_reports::{ConnectorPart, DetailedStatus, SourceHold};
 use serde_json::{Value, json};
 
 use self::answers::{ForgottenSlots, ReleaseAnswer};

@@ -4,7 +4,7 @@ use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::server::status::{doing, failure, warnings};
 use highwater_pipeline_traits::server::watch::Watch;
 use highwater_pipeline_traits::text::or_dash;
-use highwater_reports::internal::DetailedStatus;
+use highwater_reports::DetailedStatus;
 use serde_json::{Value, json};
 
 use crate::cli::args::Wait;

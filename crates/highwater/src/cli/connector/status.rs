@@ -1,11 +1,11 @@
 //! `highwater connector list` and `show`.
 
-use highwater_api::internal::ConnectorState;
+use highwater_api::ConnectorState;
 use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::server::status::{doing, part, said, tasks, telling, warnings};
 use highwater_pipeline_traits::text::{or_dash, printable};
 use highwater_pipeline_traits::units::bytes;
-use highwater_reports::internal::{ConnectorPart, DetailedStatus};
+use highwater_reports::{ConnectorPart, DetailedStatus};
 use serde::Deserialize;
 use serde_json::{Value, json};
 

@@ -2,7 +2,7 @@
 
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::text::or_dash;
-use highwater_reports::internal::{ConnectorPart, ReportedError};
+use highwater_reports::{ConnectorPart, ReportedError};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 

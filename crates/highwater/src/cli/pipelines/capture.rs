@@ -86,15 +86,17 @@ pub(crate) async fn run(
 }
 
 fn source(arguments: &CaptureArguments) -> Result<SourceRequest, CommandError> {
-    let mut source = SourceRequest::default();
-    source.url = arguments.database.clone();
-    source.tables = arguments.tables.clone();
-    source.exclude_tables = arguments.exclude_tables.clone();
-    source.exclude_columns = arguments.exclude_columns.clone();
-    source.reveal_columns = arguments.reveal_columns.clone();
-    source.name = arguments.name.clone();
-    source.settings = patched(&arguments.set, &[])?;
-    source.allows_table_topics = arguments.print;
+    let mut source = SourceRequest {
+        url: arguments.database.clone(),
+        tables: arguments.tables.clone(),
+        exclude_tables: arguments.exclude_tables.clone(),
+        exclude_columns: arguments.exclude_columns.clone(),
+        reveal_columns: arguments.reveal_columns.clone(),
+        name: arguments.name.clone(),
+        settings: patched(&arguments.set, &[])?,
+        allows_table_topics: arguments.print,
+        ..Default::default()
+    };
     Ok(source)
 }
 

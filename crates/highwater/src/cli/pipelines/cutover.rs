@@ -6,10 +6,9 @@
 
 use std::path::Path;
 
-use highwater_api::build;
 use highwater_api::cutover::{CutoverStage, CutoverState};
 use highwater_pipeline::cutover::{Cutover, CutoverOptions, CutoverReport, FallbackReport};
-use highwater_pipeline::internal::{CutoverEnds, refuse_by_hand};
+use highwater_pipeline::{CutoverEnds, refuse_by_hand};
 use highwater_pipeline_traits::endpoint::{Endpoint, iam_permissions};
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::host::Permission;
@@ -90,7 +89,7 @@ pub(super) fn add_passwords_of_file(ends: &mut CutoverEnds, terminal: &Terminal)
 }
 
 fn options_of(flags: &CutoverFlags) -> CutoverOptions {
-    build!(CutoverOptions {
+    CutoverOptions {
         check: flags.check,
         verify_all: flags.verify_all,
         reverse: flags.reverse,
@@ -102,7 +101,8 @@ fn options_of(flags: &CutoverFlags) -> CutoverOptions {
         source_lost: flags.source_lost,
         yes: flags.yes,
         statement_timeout: flags.statement_timeout,
-    })
+        ..Default::default()
+    }
 }
 
 async fn run_and_print(

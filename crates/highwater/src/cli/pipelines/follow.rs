@@ -5,14 +5,14 @@ use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use highwater_api::internal::ConnectorState;
+use highwater_api::ConnectorState;
 use highwater_pipeline::capture::CheckedCapture;
 use highwater_pipeline::lifecycle::recovery::wait_for_automatic;
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::remedy::RETRY;
 use highwater_pipeline_traits::server::status::{failure, telling, warnings};
 use highwater_pipeline_traits::server::watch::Watch;
-use highwater_reports::internal::{ConnectorPart, DetailedStatus};
+use highwater_reports::{ConnectorPart, DetailedStatus};
 
 use crate::cli::api::{Api, segment};
 use crate::cli::args::capture::CaptureArguments;

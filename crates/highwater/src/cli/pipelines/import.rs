@@ -10,16 +10,16 @@ use std::path::Path;
 use highwater_api::lifecycle::{FileRequest, PipelinePlan};
 use highwater_connector::files::expand_home;
 use highwater_pipeline::file::PipelineSpec;
-use highwater_pipeline::internal::{
+use highwater_pipeline::lifecycle::PIPELINES;
+use highwater_pipeline::{
     ImportChoices, ImportedPipeline, offset_holder, translate_connector, without_taken_slot,
 };
-use highwater_pipeline::lifecycle::PIPELINES;
+use highwater_pipeline_traits::Client;
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::internal::Client;
 use highwater_pipeline_traits::kind::Settings;
 use highwater_pipeline_traits::server::{post, url_flag};
 use highwater_pipeline_traits::text::{plain, safe, shell_word};
-use highwater_worker::internal::is_secret_of_unknown_class;
+use highwater_worker::is_secret_of_unknown_class;
 use serde_json::{Map, Value, json};
 
 use super::plans;

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use highwater_api::build;
 use highwater_api::lifecycle::{
     DeleteRequest, PartStatus, PipelineFile, PipelineList, PipelinePlan, PipelineStatus, Steered,
 };
@@ -16,7 +15,7 @@ use highwater_pipeline_traits::error::{CommandError, Exit, OUTPUT_CLOSED};
 use highwater_pipeline_traits::operator::Operator as _;
 use highwater_pipeline_traits::server::{Server, fetch, post, url_flag};
 use highwater_pipeline_traits::text::{columns, facts, or_dash, safe, shell_word};
-use highwater_reports::internal::FileTerms;
+use highwater_reports::FileTerms;
 use serde_json::{Value, json};
 
 use super::{cutover, plans, promote, recover, restart};
@@ -101,8 +100,9 @@ async fn perform(
         }
         PipelineCommand::Delete { pipeline, yes, force } => {
             let path = route(&resolve_name(api, pipeline).await?, "delete");
-            let request = build!(DeleteRequest { yes: *yes, force: *force });
-            let approved = |hash| build!(DeleteRequest { approve: Some(hash), force: *force });
+            let request = DeleteRequest { yes: *yes, force: *force, ..Default::default() };
+            let approved =
+                |hash| DeleteRequest { approve: Some(hash), force: *force, ..Default::default() };
             return conclude(
                 format,
                 &plans::send_with_consent(api, &terminal, &path, &request, approved).await?,
@@ -137,13 +137,13 @@ async fn perform(
             withdraw,
             repaired,
         } => {
-            let request = build!(AcknowledgeRequest {
+            let request = AcknowledgeRequest {
                 code: code.clone(),
                 subjects: subjects.clone(),
                 destination: destination.clone(),
                 withdraw: *withdraw,
                 repaired: *repaired,
-            });
+            };
             acknowledge(api, pipeline, &request).await?
         }
         PipelineCommand::Verify(copies) => {

@@ -4,12 +4,11 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use highwater_api::build;
 use highwater_api::lifecycle::{Effect, FileRequest, PipelinePlan, PlanState, PlanStep};
 use highwater_api::overview::{ConnectorHealth, ConnectorOverview};
 use highwater_pipeline::file::PipelineSpec;
 use highwater_pipeline::lifecycle::{PIPELINES, UNCONFIRMED};
-use highwater_pipeline::source::internal::{consents_to_identity, may_lack_identity};
+use highwater_pipeline::source::{consents_to_identity, may_lack_identity};
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::operator::Operator as _;
 use highwater_pipeline_traits::server::{Server, fetch, own_path, post};
@@ -37,7 +36,7 @@ pub(super) fn read_file(file: &Path) -> Result<(FileRequest, PipelineSpec), Comm
 pub(super) fn read_request(file: &Path) -> Result<FileRequest, CommandError> {
     let text = read(file)?;
     let path = std::path::absolute(highwater_connector::files::expand_home(file))?;
-    Ok(build!(FileRequest { text, path: path.display().to_string() }))
+    Ok(FileRequest { text, path: path.display().to_string(), ..Default::default() })
 }
 
 /// Formats the steps of a plan.
@@ -103,7 +102,7 @@ fn brief(plan: &PipelinePlan) -> PipelinePlan {
         if !parts.is_empty() {
             let sentence =
                 format!("Add {} destinations, which highwater pipeline show lists.", parts.len());
-            brief.steps.push(build!(PlanStep { effect: Effect::Create, sentence }));
+            brief.steps.push(PlanStep { effect: Effect::Create, sentence, ..Default::default() });
         }
     }
     brief

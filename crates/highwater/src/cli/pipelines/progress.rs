@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::io::IsTerminal as _;
 use std::time::{Duration, Instant};
 
-use highwater_api::internal::ConnectorState;
+use highwater_api::ConnectorState;
 use highwater_pipeline::replicate::{
     FirstCopy, finished_snapshot_warnings, progress_of, warn_of_skipped,
 };

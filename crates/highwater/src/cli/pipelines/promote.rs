@@ -1,8 +1,7 @@
 //! `highwater pipeline promote`: hands a copy over to applications.
 
-use highwater_api::build;
+use highwater_pipeline::PromotedCopy;
 use highwater_pipeline::cutover::CutoverOptions;
-use highwater_pipeline::internal::PromotedCopy;
 use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::kind::CutoverLog;
 use highwater_pipeline_traits::text::safe;
@@ -23,11 +22,12 @@ pub(super) async fn run(
 ) -> Result<Report, CommandError> {
     let PromoteArguments { name, destination, .. } = arguments;
     let log = CutoverLog::new(terminal);
-    let mut options = build!(CutoverOptions {
+    let mut options = CutoverOptions {
         yes: arguments.yes,
         accept_rejected: arguments.accept_rejected,
         statement_timeout: arguments.statement_timeout,
-    });
+        ..Default::default()
+    };
 
     let copy = PromotedCopy::locate(api, name, destination, &mut options).await?;
     if let PromotedCopy::Pending(mut ends) = copy {

@@ -134,8 +134,10 @@ fn source(arguments: &ReplicateArguments) -> Result<SourceRequest, CommandError>
 }
 
 fn options(arguments: &ReplicateArguments) -> Result<ReplicateOptions, CommandError> {
-    let mut options = ReplicateOptions::default();
-    options.sink_settings = patched(&arguments.sink_set, &[])?;
+    let mut options = ReplicateOptions {
+        sink_settings: patched(&arguments.sink_set, &[])?,
+        ..Default::default()
+    };
     if !arguments.map_role.is_empty() {
         options
             .sink_settings

@@ -1,16 +1,16 @@
 //! `highwater pipeline restart`: restarts a pipeline's source and destinations from their stored positions.
 
-use highwater_api::internal::ConnectorState;
+use highwater_api::ConnectorState;
 use highwater_api::lifecycle::{PartStatus, PipelineStatus};
 use highwater_pipeline::lifecycle::{NOT_FOUND, route};
+use highwater_pipeline_traits::Client;
 use highwater_pipeline_traits::error::{CommandError, Exit};
-use highwater_pipeline_traits::internal::Client;
 use highwater_pipeline_traits::remedy::RETRY;
 use highwater_pipeline_traits::server::fetch;
 use highwater_pipeline_traits::server::status::failure;
 use highwater_pipeline_traits::server::watch::Watch;
 use highwater_pipeline_traits::text::safe;
-use highwater_reports::internal::ConnectorPart;
+use highwater_reports::ConnectorPart;
 use serde_json::{Value, json};
 
 use crate::cli::api::Api;

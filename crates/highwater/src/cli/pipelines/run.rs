@@ -12,7 +12,7 @@ use highwater_api::cutover::{CutoverStage, CutoverState};
 use highwater_api::lifecycle::{FileRequest, Phase, PipelineList, PipelineStatus, PlanState};
 use highwater_connector::AllowedPaths;
 use highwater_pipeline::file::{MISTAKE, PipelineSpec, References};
-use highwater_pipeline::internal::is_taken_over;
+use highwater_pipeline::is_taken_over;
 use highwater_pipeline::lifecycle::{PIPELINES, route};
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::host::{ALLOWED_ENV, ALLOWED_PATHS, Permission};
@@ -26,9 +26,8 @@ use super::{pipeline, plans, recover};
 use crate::cli::args::Cli;
 use crate::cli::args::pipeline::RunArguments;
 use crate::cli::terminal::Terminal;
-use crate::output;
 use crate::server::{self, Registry};
-use crate::settings;
+use crate::{output, settings};
 
 /// The file in the data folder that lists what the stored pipeline needs. It is disposable.
 const NEEDS_FILE: &str = "pipeline-needs.json";

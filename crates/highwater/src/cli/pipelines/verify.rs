@@ -18,18 +18,20 @@ pub(crate) async fn run(
     arguments: &VerifyArguments,
     registry: &Registry,
 ) -> Result<(), CommandError> {
-    let mut options = VerifyOptions::default();
-    options.tables = arguments.tables.clone();
-    options.connector = arguments.connector.clone();
-    options.sink_settings = patched(&arguments.sink_set, &[])?;
-    options.copy = CopyOptions::from(Options {
-        chunk_rows: arguments.chunk_rows.into(),
-        recheck: arguments.recheck,
-        statement_timeout: arguments.statement_timeout,
-        max_keys: arguments.max_keys as usize,
-        table_format: arguments.table_format.clone(),
-        ignored_columns: arguments.ignore_columns.clone(),
-    });
+    let mut options = VerifyOptions {
+        tables: arguments.tables.clone(),
+        connector: arguments.connector.clone(),
+        sink_settings: patched(&arguments.sink_set, &[])?,
+        copy: CopyOptions::from(Options {
+            chunk_rows: arguments.chunk_rows.into(),
+            recheck: arguments.recheck,
+            statement_timeout: arguments.statement_timeout,
+            max_keys: arguments.max_keys as usize,
+            table_format: arguments.table_format.clone(),
+            ignored_columns: arguments.ignore_columns.clone(),
+        }),
+        ..Default::default()
+    };
     let terminal = Terminal::of(cli);
     let urls = [&*arguments.urls.source, &arguments.urls.target];
     let verification =

@@ -3,7 +3,7 @@
 use highwater_api::overview::{Condition, PipelineOverview};
 use highwater_connector::{Finding, Severity};
 use highwater_pipeline_traits::text::shell_word;
-use highwater_reports::internal::pipeline_names;
+use highwater_reports::pipeline_names;
 
 /// Adds a finding for each pipeline that is not running. It is never an error, because the
 /// findings of the pipeline's parts already determine the doctor's exit code.

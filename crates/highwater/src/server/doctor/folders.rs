@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use highwater_kafka_client::Bootstrap;
 use highwater_pipeline_traits::host::ALLOWED_PATHS;
-use highwater_worker::internal::check_files_without;
+use highwater_worker::check_files_without;
 
 use crate::server::features::missing_features;
 use crate::server::plugins::Registry;

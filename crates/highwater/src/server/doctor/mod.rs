@@ -12,17 +12,15 @@ use std::sync::Arc;
 use axum::routing::get;
 use axum::{Extension, Json, Router};
 use highwater_access::Session;
-use highwater_api::build;
 use highwater_api::health::DoctorReport;
 use highwater_connector::{Finding, Severity};
 use highwater_documents::Folder;
 use highwater_kafka_client::Bootstrap;
 use highwater_pipeline_traits::kind::Kinds;
-use highwater_reports::internal::{PipelineConditions, file_terms};
+use highwater_reports::{PipelineConditions, file_terms};
 use highwater_storage::{Log, LogError, Opening, PartitionState, TopicInfo};
 use highwater_streams::Streams;
-use highwater_worker::Worker;
-use highwater_worker::internal::acknowledgements;
+use highwater_worker::{Worker, acknowledgements};
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
@@ -138,12 +136,12 @@ async fn log_findings(log: &Log, data_dir: &Path, quota: DiskQuota) -> Vec<Findi
 pub(crate) fn report(mut findings: Vec<Finding>) -> Value {
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     let count = |severity| findings.iter().filter(|finding| finding.severity == severity).count();
-    json!(build!(DoctorReport {
+    json!(DoctorReport {
         errors: count(Severity::Error),
         warnings: count(Severity::Warning),
         notes: count(Severity::Note),
-        findings: findings.iter().map(|finding| json!(finding)).collect()
-    }))
+        findings: findings.iter().map(|finding| json!(finding)).collect(),
+    })
 }
 
 /// Returns a warning if a listener on a non-loopback address lacks TLS or authentication. It is not

@@ -1,16 +1,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use highwater_connector::internal::{ClassNames, FEATURE_MISSING, MissingClass};
-use highwater_connector::{AllowedPaths, ConfigDef, KeyType};
+use highwater_connector::{
+    AllowedPaths, ClassNames, ConfigDef, FEATURE_MISSING, KeyType, MissingClass,
+};
 use highwater_kafka_client::Bootstrap;
 use highwater_pipeline_traits::host::Host;
-use highwater_pipeline_traits::kind::Kinds;
-use highwater_pipeline_traits::kind::internal::{require_class, set_missing_features};
+use highwater_pipeline_traits::kind::{Kinds, require_class, set_missing_features};
 use highwater_postgres::PostgresConnector;
 use highwater_sql_sink::SqlKind;
-use highwater_worker::Plugin;
-use highwater_worker::internal::is_secret_of_unknown_class;
+use highwater_worker::{Plugin, is_secret_of_unknown_class};
 
 use super::*;
 use crate::{Registry, plugins};
@@ -23,7 +22,7 @@ fn build_with(enabled: &[&str]) -> Build {
 fn smallest_kinds() -> Kinds {
     let mut kinds = Kinds::default();
     kinds.add_source(Arc::new(PostgresConnector::new()));
-    kinds.add_target(SqlKind::default());
+    kinds.add_target(SqlKind);
     set_missing_features(&mut kinds, missing_in(&build_with(&[])));
     kinds
 }

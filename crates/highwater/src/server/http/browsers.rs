@@ -10,7 +10,6 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use highwater_access::{Operation, Resource, Session};
-use highwater_api::build;
 use highwater_api::streams::{Ticket, TicketRequest};
 use highwater_reports::response::http_error;
 
@@ -44,7 +43,7 @@ pub(super) async fn issue_ticket(
         let remedy = "retry in a few seconds, and request a ticket only just before connecting";
         return http_error(StatusCode::TOO_MANY_REQUESTS, "HTTP_BUSY", &what, remedy);
     };
-    let body = build!(Ticket { ticket, stream, expires_in: LIFETIME.as_secs() });
+    let body = Ticket { ticket, stream, expires_in: LIFETIME.as_secs() };
     ([(header::CACHE_CONTROL, "no-store")], Json(body)).into_response()
 }
 

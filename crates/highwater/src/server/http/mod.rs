@@ -19,11 +19,10 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use highwater_api::build;
 use highwater_api::health::Liveness;
 use highwater_console::{Authenticate, Console, redirect_browsers};
 use highwater_pipeline_traits::kind::Kinds;
-use highwater_reports::internal::PipelineConditions;
+use highwater_reports::PipelineConditions;
 use highwater_reports::response::http_error;
 use highwater_storage::Log;
 use highwater_streams::CloseOnRefusal;
@@ -176,7 +175,7 @@ pub(crate) struct ConsoleSetup {
 
 /// Answers the liveness probe, regardless of the components' state.
 async fn live() -> impl IntoResponse {
-    Json(build!(Liveness { live: true, version: env!("CARGO_PKG_VERSION").to_owned() }))
+    Json(Liveness { live: true, version: env!("CARGO_PKG_VERSION").to_owned() })
 }
 
 /// The state of the checks that run before every handler: origin, access and body limits.

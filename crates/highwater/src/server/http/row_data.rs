@@ -7,7 +7,7 @@ use axum::response::{IntoResponse as _, Response};
 use highwater_access::{Operation, Resource, Session, sees_row_data};
 use highwater_cdc::skip::SKIP_ROWS;
 use highwater_connector::text::{ROW_DATA_HIDDEN, ROW_DATA_START, hide_row_data, show_row_data};
-use highwater_pipeline::internal::{PRIVATE_SETTINGS, hide_setting};
+use highwater_pipeline::{PRIVATE_SETTINGS, hide_setting};
 use highwater_reports::response::Verbatim;
 use serde_json::Value;
 

@@ -7,7 +7,6 @@ use axum::Router;
 use axum::body::Bytes;
 use axum::response::Response;
 use axum::routing::get;
-use highwater_api::build;
 use highwater_api::lifecycle::{CutoverList, RecordedCutover};
 use highwater_pipeline::lifecycle::Notes;
 use highwater_pipeline_traits::error::{CommandError, not_done};
@@ -28,7 +27,7 @@ async fn list(caller: Caller) -> Response {
     let records = caller.operations.worker.pipeline_records().into_iter();
     let records = records.filter(|(name, _)| name.starts_with(RECORD_PREFIX));
     let cutovers = records.filter_map(|(_, value)| serde_json::from_value(value).ok()).collect();
-    respond(Ok(build!(CutoverList { cutovers })))
+    respond(Ok(CutoverList { cutovers }))
 }
 
 async fn record(caller: Caller, body: Bytes) -> Response {
@@ -43,7 +42,7 @@ async fn store(caller: &Caller, body: &[u8]) -> Result<RecordedCutover, CommandE
     if let Some(target) = target_of_sink(&caller.operations, &cutover.sink)
         && target != cutover.target
     {
-        store_one(caller, &build!(RecordedCutover { sink: cutover.sink.clone(), target })).await?;
+        store_one(caller, &RecordedCutover { sink: cutover.sink.clone(), target }).await?;
     }
     Ok(cutover)
 }

@@ -11,19 +11,15 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use highwater_api::build;
 use highwater_api::lifecycle::{FileRequest, PipelinePlan, PlanState};
 use highwater_connector::{Finding, Severity};
 use highwater_pipeline::file::{MISTAKE, PipelineSpec};
-use highwater_pipeline::internal::{
-    file_progress, held, interrupt_change, pipelines_of_file, report_file,
-};
 use highwater_pipeline::lifecycle::{PIPELINES, UNCONFIRMED, applied_files};
+use highwater_pipeline::{file_progress, held, interrupt_change, pipelines_of_file, report_file};
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::server::{Server, post, url_flag};
 use highwater_pipeline_traits::text::shell_word;
-use highwater_worker::Worker;
-use highwater_worker::internal::{FileProblem, file_errors, file_problem};
+use highwater_worker::{FileProblem, Worker, file_errors, file_problem};
 use serde_json::Value;
 use tokio::time::Instant;
 
@@ -229,7 +225,8 @@ async fn attempt(caller: &Caller, path: &Path, followed: FollowedFile) -> Attemp
 
 async fn apply(caller: &Caller, file: &str, text: String) -> Result<(), CommandError> {
     let api = LocalApi { caller, operator: &() };
-    let request = build!(FileRequest { text, path: file.to_owned(), unattended: true });
+    let request =
+        FileRequest { text, path: file.to_owned(), unattended: true, ..Default::default() };
     let plan: PipelinePlan = post(&api, &format!("{PIPELINES}/apply"), &request).await?;
 
     if plan.state == PlanState::Applied || !plan.notes.is_empty() {

@@ -3,14 +3,12 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use highwater_access::internal::{PipelineParts, read_pipelines_with};
-use highwater_access::{Access, Resource};
+use highwater_access::{Access, PipelineParts, Resource, read_pipelines_with};
 use highwater_api::streams::StreamStatus;
-use highwater_pipeline::internal::{OwnedParts, parts_of_pipelines};
+use highwater_pipeline::{OwnedParts, parts_of_pipelines};
 use highwater_pipeline_traits::kind::Kinds;
 use highwater_streams::Streams;
-use highwater_worker::Worker;
-use highwater_worker::internal::revisions;
+use highwater_worker::{Worker, revisions};
 
 use super::Operations;
 use super::cutovers::RECORD_PREFIX;

@@ -11,11 +11,11 @@ use axum::middleware::Next;
 use axum::response::Response;
 use highwater_api::lifecycle::FileRequest;
 use highwater_pipeline::file::{MISTAKE, PipelineSpec};
-use highwater_pipeline::internal::{PartName, exposed_parts, hide_first, pipelines_of_file};
 use highwater_pipeline::lifecycle::Notes;
+use highwater_pipeline::{PartName, exposed_parts, hide_first, pipelines_of_file};
 use highwater_pipeline_traits::error::CommandError;
 use highwater_reports::response::http_error;
-use highwater_worker::internal::{TaskHolds, hold_tasks, is_folder_read};
+use highwater_worker::{TaskHolds, hold_tasks, is_folder_read};
 use tokio::time::Instant;
 
 use super::Operations;

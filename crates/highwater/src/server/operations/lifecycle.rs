@@ -13,15 +13,15 @@ use axum::{Json, Router};
 use highwater_access::{Operation, Resource, sees_row_data};
 use highwater_api::lifecycle::{DeleteRequest, FileRequest, PipelinePlan};
 use highwater_pipeline::file::PipelineSpec;
-use highwater_pipeline::internal::{
+use highwater_pipeline::lifecycle::{self, Context, NOT_FOUND, Notes, Platform as _, recovery};
+use highwater_pipeline::{
     export_for_team, store_cutover_state, store_promotion, with_log_inspector,
 };
-use highwater_pipeline::lifecycle::{self, Context, NOT_FOUND, Notes, Platform as _, recovery};
+use highwater_pipeline_traits::ConnectorState;
 use highwater_pipeline_traits::error::{CommandError, Exit, within};
-use highwater_pipeline_traits::internal::ConnectorState;
 use highwater_pipeline_traits::operator::{Event, Operator};
 use highwater_pipeline_traits::server::status::telling;
-use highwater_reports::internal::{ConnectorPart, FileTerms, file_terms};
+use highwater_reports::{ConnectorPart, FileTerms, file_terms};
 use highwater_worker::ConnectorSummary;
 use serde::Serialize;
 use serde::de::DeserializeOwned;

@@ -5,11 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::internal::{
+use highwater_pipeline_traits::{
     ClusterInspector, GroupReads, LogInspector, TopicClaims, TopicEvidence,
 };
-use highwater_worker::Worker;
-use highwater_worker::internal::{deleted_sink_offset, topic_creators};
+use highwater_worker::{Worker, deleted_sink_offset, topic_creators};
 
 use super::Operations;
 

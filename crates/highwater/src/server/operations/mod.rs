@@ -24,7 +24,7 @@ use highwater_access::Access;
 use highwater_api::lifecycle::FileRequest;
 use highwater_http_sink::AllowedUrls;
 use highwater_kafka_client::Bootstrap;
-use highwater_pipeline::internal::pipelines_of_file;
+use highwater_pipeline::pipelines_of_file;
 use highwater_pipeline_traits::error::{CommandError, Exit, not_done};
 use highwater_pipeline_traits::host::Host;
 use highwater_pipeline_traits::kind::Kinds;

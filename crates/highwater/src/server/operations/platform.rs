@@ -6,7 +6,6 @@ use std::path::Path;
 
 use async_trait::async_trait;
 use highwater_access::{Operation, Resource};
-use highwater_api::build;
 use highwater_api::events::PipelineEvent;
 use highwater_api::overview::ConnectorKind;
 use highwater_connector::Problem;
@@ -16,9 +15,8 @@ use highwater_pipeline_traits::error::{CommandError, not_done};
 use highwater_pipeline_traits::kind::Settings;
 use highwater_pipeline_traits::operator::Operator;
 use highwater_pipeline_traits::text::or_dash;
-use highwater_reports::internal::DetailedStatus;
-use highwater_worker::internal::{note_recovery, recent_events};
-use highwater_worker::{ConnectorSummary, ResolvedSettings, Worker};
+use highwater_reports::DetailedStatus;
+use highwater_worker::{ConnectorSummary, ResolvedSettings, Worker, note_recovery, recent_events};
 use serde_json::Value;
 
 use super::Operations;
@@ -67,7 +65,7 @@ pub(super) fn stored_connector(
     let status = DetailedStatus::of(&status);
     topics.auxiliary.extend(dead_letter_topic);
 
-    Some(build!(StoredConnector {
+    Some(StoredConnector {
         name,
         is_source: status.kind == Some(ConnectorKind::Source),
         class: class.unwrap_or_default(),
@@ -78,7 +76,7 @@ pub(super) fn stored_connector(
         active_topics: topics.active,
         auxiliary_topics: topics.auxiliary,
         group: topics.group,
-    }))
+    })
 }
 
 #[async_trait(?Send)]

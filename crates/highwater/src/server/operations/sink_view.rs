@@ -162,7 +162,7 @@ impl AuditServer for SinkView<'_> {
         repair: &Repair,
     ) -> Result<(), Hindrance> {
         self.worker.request_repair(captured, repair).await.map_err(failed)?;
-        highwater_worker::internal::note_repair(self.worker, &repair.sink, &repair.table);
+        highwater_worker::note_repair(self.worker, &repair.sink, &repair.table);
         Ok(())
     }
 

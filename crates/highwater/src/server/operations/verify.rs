@@ -16,7 +16,6 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use axum::{Extension, Json, Router};
-use highwater_api::build;
 use highwater_api::problem::ErrorObject;
 use highwater_api::repair::{RepairPlan, RepairRequest};
 use highwater_api::verify::{
@@ -24,15 +23,13 @@ use highwater_api::verify::{
 };
 use highwater_connector::ConnectorError;
 use highwater_pipeline::audit::AuditServer as _;
-use highwater_pipeline::internal::verified_extra_rows;
-use highwater_pipeline::repair::internal::{is_by_key, recheck_repaired};
-use highwater_pipeline::repair::{self, Plan};
+use highwater_pipeline::repair::{self, Plan, is_by_key, recheck_repaired};
+use highwater_pipeline::verified_extra_rows;
 use highwater_pipeline::verify::{Findings, StoredPipeline};
 use highwater_pipeline_traits::error::{CommandError, Exit, within};
 use highwater_pipeline_traits::operator::{Event, Operator, Progress};
 use highwater_reports::response::http_error;
-use highwater_worker::Worker;
-use highwater_worker::internal::note_extra_rows;
+use highwater_worker::{Worker, note_extra_rows};
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -146,7 +143,12 @@ impl ComparisonJob {
         let status = self.status.lock();
         let unfinished = |state, error| {
             let step = status.result.is_none().then(|| status.step.clone());
-            VerifyStage::Unfinished(build!(UnfinishedComparison { state, step, error }))
+            VerifyStage::Unfinished(UnfinishedComparison {
+                state,
+                step,
+                error,
+                ..Default::default()
+            })
         };
         let stage = match (&status.result, status.is_cancelled) {
             (None, false) => unfinished(VerifyState::Running, None),
@@ -161,14 +163,15 @@ impl ComparisonJob {
                 VerifyStage::Finished(result)
             }
         };
-        build!(VerifyStatus {
+        VerifyStatus {
             stage,
             source: Some(self.source.clone()),
             recheck_seconds: Some(self.recheck_seconds),
             started_at: Some(format!("{:.0}", self.started_at)),
             finished_at: Some(status.finished_at.map(|time| format!("{time:.0}"))),
-            warnings: Some(status.warnings.clone())
-        })
+            warnings: Some(status.warnings.clone()),
+            ..Default::default()
+        }
     }
 }
 
@@ -316,7 +319,7 @@ async fn show_repair(
     Path(name): Path<String>,
 ) -> Result<Json<RepairPlan>, Response> {
     let (job, plan) = plan_repair(caller, &jobs, &name).await.map_err(refusal)?;
-    Ok(Json(build!(RepairPlan { comparison: job.id(), tables: plan.tables })))
+    Ok(Json(RepairPlan { comparison: job.id(), tables: plan.tables }))
 }
 
 async fn start_repair(
@@ -335,7 +338,7 @@ async fn start_repair(
         let what = "the consent is for another comparison than the newest one";
         return Err(refusal(repair::refused(what, COMPARE_FIRST.to_owned())));
     }
-    let options = build!(VerifyRequest { recheck_seconds: job.recheck_seconds });
+    let options = VerifyRequest { recheck_seconds: job.recheck_seconds, ..Default::default() };
     launch(caller, &jobs, &name, options, Some((job, plan))).await.map_err(refusal)
 }
 
@@ -436,7 +439,7 @@ mod tests {
         cancelled.cancel();
         assert_eq!(json!(cancelled.response())["state"], "cancelling");
         for job in [&cancelled, &finished] {
-            job.finish(Ok(build!(FinishedComparison { state: VerifyState::Equal })));
+            job.finish(Ok(FinishedComparison { state: VerifyState::Equal, ..Default::default() }));
         }
         finished.cancel();
         let [cancelled, finished] = [cancelled, finished].map(|job| json!(job.response()));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use highwater_access::{Access, Session};
 use highwater_api::overview::PipelineOverview;
-use highwater_reports::internal::{PipelineConditions, pipeline_names};
+use highwater_reports::{PipelineConditions, pipeline_names};
 use metrics::{describe_gauge, gauge};
 use parking_lot::Mutex;
 

@@ -222,7 +222,6 @@ impl Reader {
 
     /// A test variant of [`Self::polled`] that uses `now` as the current time when it checks
     /// whether the polled records are recent enough.
-    #[doc(hidden)]
     pub fn polled_at(
         &self,
         topic: &str,

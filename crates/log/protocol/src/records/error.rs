@@ -7,7 +7,6 @@ use crate::ErrorCode;
 
 /// An error in decoding, validating or building a record batch.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum BatchError {
     /// The batch is truncated. This is expected at the end of a fetch response, or of a segment
     /// after a crash.

@@ -23,7 +23,6 @@ pub(crate) struct SubjectVersion {
 
 /// The right of an accepted login to a subject.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum SubjectAccess {
     /// The login may read the subject, which need not exist.
     Readable,

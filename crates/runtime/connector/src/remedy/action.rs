@@ -15,7 +15,6 @@ pub const RESUME: Action = Action::Resume;
 
 /// A configuration key or an offset's field, with its value. It displays as `key=value`.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Setting {
     /// The part before the first `=`.
     pub key: String,
@@ -39,7 +38,6 @@ impl Display for Setting {
 /// A step that repairs a connector. It displays as a command with [`CONNECTOR_NAME`], in which each
 /// value is one shell word.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Action {
     /// Restart the tasks.
     Restart,

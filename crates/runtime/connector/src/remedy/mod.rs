@@ -23,16 +23,11 @@ mod reader;
 mod steps;
 
 pub use action::{Action, RESTART, RESUME, Setting};
+pub use advice::{Advice, AdvicePart, AdvisedAction, Introduction};
+pub use discard::{DISCARDS, for_stale_tables, is_doubt};
 pub use offset_edit::OffsetEdit;
 pub use reader::{Command, Kind, Piece, actions, insert_before, pieces, verbs};
 pub use steps::{
     AS_ADMINISTRATOR, NEXT_STEP, Phrase, RESTART_CONNECTOR, RESTART_TASK, Subcommand, TASK_RETRIES,
     alternatives, before_restart, followed_by, steps, with_recovery, with_restart_command,
 };
-
-/// Items for Highwater's other crates. They can change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use super::advice::{Advice, AdvicePart, AdvisedAction, Introduction};
-    pub use super::discard::{DISCARDS, for_stale_tables, is_doubt};
-}

@@ -6,7 +6,6 @@ use super::action::{Action, Setting, write_each};
 
 /// An advised change of the stored offset.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 #[must_use]
 pub struct OffsetEdit {
     /// The fields that select one of several offsets.

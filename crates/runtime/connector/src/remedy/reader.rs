@@ -78,7 +78,6 @@ struct Flag {
 
 /// One `highwater` command. Its values are without their shell quotes.
 #[derive(PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Command<'a> {
     text: &'a str,
     verb: &'static str,
@@ -91,7 +90,6 @@ pub struct Command<'a> {
 
 /// A part of a remedy's text.
 #[derive(PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Piece<'a> {
     /// The part, without enclosing backticks.
     pub text: &'a str,
@@ -101,7 +99,6 @@ pub struct Piece<'a> {
 
 /// The content of a [`Piece`].
 #[derive(PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Kind<'a> {
     /// Sentences.
     Prose,

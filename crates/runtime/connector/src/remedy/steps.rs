@@ -26,7 +26,6 @@ pub const AS_ADMINISTRATOR: Phrase = Phrase::AsAdministrator;
 
 /// A part of a sentence that is removed or completed where the remedy is shown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Phrase {
     /// Asks for a restart of the connector. The worker adds the command if a task has failed.
     RestartConnector,
@@ -80,7 +79,6 @@ impl Display for Phrase {
 
 /// A family of commands.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Subcommand {
     /// The commands that manage a connector.
     Connector,

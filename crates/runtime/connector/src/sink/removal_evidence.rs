@@ -7,7 +7,6 @@ use crate::ConnectorError;
 
 /// The last move of a connector's offsets.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct LastMove {
     /// The time in milliseconds since the Unix epoch.
     pub at_ms: i64,
@@ -19,7 +18,6 @@ pub struct LastMove {
 
 /// The ways in which a sink, and the source of its trail, have started over.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct RestartHistory {
     /// The name of the source connector, which is also that of the pipeline.
     pub source: Option<String>,
@@ -58,7 +56,6 @@ pub trait RemovalEvidence: Send + Sync {
     async fn has_connector(&self, name: &str) -> bool;
 
     /// Returns the operators' requests to rebuild tables, unless this sink cannot follow them.
-    #[doc(hidden)]
     fn rebuild_store(&self) -> Option<&dyn RebuildStore> {
         None
     }

@@ -8,8 +8,7 @@ use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::{Extension, Json};
-use highwater_access::{Session as UserSession, Sight};
-use highwater_api::build;
+use highwater_access::{Session as UserSession, VisibleColumns};
 use highwater_api::problem::{ErrorDetails, ErrorObject};
 use highwater_api::streams::{PreviewRecord, PreviewWarning, StreamPreview};
 use highwater_cdc::decode::{DedupState, Operation, Overlap};
@@ -72,7 +71,7 @@ pub(super) async fn run(
 async fn answer(
     service: &Service,
     resource: &Resource,
-    sight: Option<Sight>,
+    sight: Option<VisibleColumns>,
 ) -> Result<StreamPreview, ApiError> {
     let log = &service.log;
     let source = resource.source();
@@ -96,11 +95,12 @@ async fn answer(
     if let Err(CloseReason::Closed { code, what, remedy, .. }) =
         examine(&mut preview, service, &mut processor, &records).await
     {
-        preview.error = Some(ErrorObject::of(build!(ErrorDetails {
+        preview.error = Some(ErrorObject::of(ErrorDetails {
             code: code.to_owned(),
             what,
-            remedy: Some(remedy)
-        })));
+            remedy: Some(remedy),
+            ..Default::default()
+        }));
     }
 
     // The checker remembers the source's answer, so that typing cannot load its database.
@@ -110,9 +110,11 @@ async fn answer(
 
     let warnings =
         last_preview.checker.warnings(resource, None, &service.schemas, &service.config).await;
-    let warnings = warnings
-        .into_iter()
-        .map(|it| build!(PreviewWarning { code: it.code.into(), what: it.what, sql: it.sql }));
+    let warnings = warnings.into_iter().map(|it| PreviewWarning {
+        code: it.code.into(),
+        what: it.what,
+        sql: it.sql,
+    });
     preview.warnings = warnings.collect();
     Ok(preview)
 }
@@ -209,9 +211,7 @@ fn add_output(preview: &mut StreamPreview, record: &ReadRecord, batch: Batch) {
             false => serde_json::from_slice(&run.text).unwrap_or_default(),
         };
         for sent in sent {
-            preview
-                .records
-                .push_front(build!(PreviewRecord { offset: offset.clone(), record: sent }));
+            preview.records.push_front(PreviewRecord { offset: offset.clone(), record: sent });
         }
     }
     preview.records.truncate(MAX_SHOWN_RECORDS);

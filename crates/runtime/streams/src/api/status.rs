@@ -4,11 +4,10 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{Path, State};
-use highwater_api::build;
 use highwater_api::problem::ErrorObject;
 use highwater_api::streams::{ClientLag, StreamList, StreamSession, StreamStatus, TrailOffsets};
 use highwater_api::warnings::WarningDetails;
-use highwater_cdc::source::internal::CodedWarning;
+use highwater_cdc::source::CodedWarning;
 
 use crate::api_error::ApiError;
 use crate::registry::{SessionStatus, Stream};
@@ -21,7 +20,7 @@ const SLOWEST_CLIENTS: usize = 5;
 
 /// Returns a status summary of every stream.
 pub(crate) async fn list(State(service): State<Arc<Service>>) -> Json<StreamList> {
-    Json(build!(StreamList { streams: all(&service) }))
+    Json(StreamList { streams: all(&service) })
 }
 
 /// Checks the streams whose warnings are old, in the background and one at a time, so that an
@@ -47,12 +46,11 @@ pub(crate) fn all(service: &Arc<Service>) -> Vec<StreamStatus> {
 pub(crate) fn cached_statuses(service: &Service) -> Vec<StreamStatus> {
     let mut streams: Vec<StreamStatus> =
         service.registry.all().iter().map(|stream| summarize(stream)).collect();
-    streams.extend(service.registry.unreadable().iter().map(|unreadable| {
-        build!(StreamStatus {
-            name: unreadable.stream.clone(),
-            activity: "unavailable: the stored stream definition cannot be read".to_owned(),
-            error: Some(ErrorObject::of(unreadable.error().to_json()))
-        })
+    streams.extend(service.registry.unreadable().iter().map(|unreadable| StreamStatus {
+        name: unreadable.stream.clone(),
+        activity: "unavailable: the stored stream definition cannot be read".to_owned(),
+        error: Some(ErrorObject::of(unreadable.error().to_json())),
+        ..Default::default()
     }));
     streams
 }
@@ -78,11 +76,12 @@ fn details(stream: &Stream, warnings: &[CodedWarning]) -> Vec<WarningDetails> {
         if subjects.is_empty() {
             subjects.push(stream.name.clone());
         }
-        build!(WarningDetails {
+        WarningDetails {
             text: warning.text.clone(),
             code: Some(warning.code.clone()),
             subjects,
-        })
+            ..Default::default()
+        }
     });
     details.collect()
 }
@@ -102,11 +101,12 @@ fn summarize(stream: &Stream) -> StreamStatus {
     let mut clients: Vec<_> = sessions.iter().map(|it| (it.lag(), &it.consumer)).collect();
     clients.sort_by_key(|(lag, _)| std::cmp::Reverse(*lag));
     let slowest = clients.iter().take(SLOWEST_CLIENTS);
-    let slowest = slowest.map(|&(lag, name)| {
-        build!(ClientLag { consumer: name.clone(), lag: lag.map(|it| it.to_string()) })
+    let slowest = slowest.map(|&(lag, name)| ClientLag {
+        consumer: name.clone(),
+        lag: lag.map(|it| it.to_string()),
     });
     let sent: u64 = sessions.iter().map(|session| session.progress.lock().records).sum();
-    build!(StreamStatus {
+    StreamStatus {
         name: stream.name.clone(),
         topic: Some(source.topic),
         partition: Some(source.partition),
@@ -117,8 +117,9 @@ fn summarize(stream: &Stream) -> StreamStatus {
         activity: activity(&sessions),
         warnings: Some(warnings.iter().map(|warning| warning.text.clone()).collect()),
         warning_details: details(stream, &warnings),
-        slowest_clients: Some(slowest.collect())
-    })
+        slowest_clients: Some(slowest.collect()),
+        ..Default::default()
+    }
 }
 
 /// Returns one sentence that tells an operator what a stream's connections are currently doing
@@ -139,7 +140,7 @@ fn activity(sessions: &[Arc<SessionStatus>]) -> String {
 
 fn describe(session: &SessionStatus) -> StreamSession {
     let progress = *session.progress.lock();
-    build!(StreamSession {
+    StreamSession {
         id: session.id.to_string(),
         since: session.since.clone(),
         consumer: session.consumer.clone(),
@@ -152,7 +153,7 @@ fn describe(session: &SessionStatus) -> StreamSession {
         records_sent: progress.records.to_string(),
         bytes_sent: progress.bytes.to_string(),
         duplicates_suppressed: progress.suppressed.to_string(),
-    })
+    }
 }
 
 /// Returns the start and end offsets (watermarks) of a stream's topic partition, or the
@@ -161,12 +162,13 @@ async fn trail(service: &Service, source: &TopicPartition) -> TrailOffsets {
     match service.log.watch(source).await {
         Ok(watermarks) => {
             let watermarks = *watermarks.borrow();
-            build!(TrailOffsets {
+            TrailOffsets {
                 log_start: Some(watermarks.log_start.to_string()),
                 high_watermark: Some(watermarks.high_watermark.to_string()),
                 last_stable: Some(watermarks.last_stable.to_string()),
-            })
+                ..Default::default()
+            }
         }
-        Err(error) => build!(TrailOffsets { unknown: Some(error.to_string()) }),
+        Err(error) => TrailOffsets { unknown: Some(error.to_string()), ..Default::default() },
     }
 }

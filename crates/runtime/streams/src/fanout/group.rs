@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
-use highwater_access::Sight;
+use highwater_access::VisibleColumns;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -47,7 +47,7 @@ pub(crate) struct FanoutKey {
     /// Truncating the log raises the epoch. A connection opened after a truncation therefore never
     /// receives cached records from before the truncation.
     leader_epoch: Option<i32>,
-    sight: Option<Sight>,
+    sight: Option<VisibleColumns>,
     shard: Option<Shard>,
     delivery_options: (QualityOfService, TransactionDelivery, OnGone),
 }

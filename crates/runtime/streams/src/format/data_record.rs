@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 
 use highwater_cdc::decode::{ChangeEvent, Image, Operation, key_columns};
-use highwater_cdc::rules::Aliases;
-use highwater_cdc::rules::internal::typed_column_value;
+use highwater_cdc::rules::{Aliases, typed_column_value};
 use highwater_connector::{Column, TableDescription};
 use jiff::Timestamp;
 use serde_json::value::RawValue;

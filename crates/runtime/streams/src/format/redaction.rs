@@ -3,11 +3,10 @@
 
 use std::sync::Arc;
 
-use highwater_access::Sight;
+use highwater_access::VisibleColumns;
 use highwater_cdc::decode::{ChangeEvent, Operation};
-use highwater_cdc::rules::internal::typed_column_json_type;
-use highwater_cdc::rules::{Aliases, Masks};
-use highwater_cdc::schema::internal::is_excluded;
+use highwater_cdc::rules::{Aliases, Masks, typed_column_json_type};
+use highwater_cdc::schema::is_excluded;
 use highwater_connector::{Column, TableDescription};
 
 /// The read permissions (grants) and column masks that apply to a connection. The default value
@@ -15,7 +14,7 @@ use highwater_connector::{Column, TableDescription};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Redaction {
     /// The client's readable tables and columns, or `None` if no grant is needed.
-    pub(crate) sight: Option<Sight>,
+    pub(crate) sight: Option<VisibleColumns>,
     pub(crate) masks: Masks,
 }
 

@@ -3,9 +3,8 @@
 
 use std::sync::Arc;
 
-use highwater_access::Sight;
-use highwater_cdc::decode::internal::JournalField;
-use highwater_cdc::decode::{ChangeEvent, DedupState};
+use highwater_access::VisibleColumns;
+use highwater_cdc::decode::{ChangeEvent, DedupState, JournalField};
 use highwater_cdc::rules::events::When;
 use highwater_cdc::rules::shape::TrailShaper;
 use highwater_cdc::rules::{Aliases, Rules};
@@ -66,7 +65,7 @@ impl StreamContext {
         stream: &str,
         topic: &TopicDescription,
         resource: &Resource,
-        sight: Option<Sight>,
+        sight: Option<VisibleColumns>,
         shard: Option<Shard>,
         aliases: TableAliases,
     ) -> Self {
@@ -87,7 +86,7 @@ impl StreamContext {
                     || !resource.shape.is_empty()
                     || shard.is_some()),
             shard,
-            grants: sight.as_ref().map(Sight::digest),
+            grants: sight.as_ref().map(VisibleColumns::digest),
             redaction: Redaction { sight, masks: resource.masks.clone() },
             is_restricted: resource.is_restricted(),
             event_source: resource.cloud_events_format.then(|| format!("{BASE}/{stream}")),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use highwater_cdc::rules::events::WhenProblem;
 use highwater_cdc::rules::{LateColumns, OldValues, Review, RowVersions, SourceCatalog, Warning};
-use highwater_cdc::source::internal::{CodedWarning, warning_code};
+use highwater_cdc::source::{CodedWarning, warning_code};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use highwater_access::{Operation, Principal, Resource, Session as UserSession, Sight};
+use highwater_access::{Operation, Principal, Resource, Session as UserSession, VisibleColumns};
 
 use crate::format::close_reason::{CloseCode, CloseReason};
 use crate::registry::Stream;
@@ -10,7 +10,7 @@ use crate::registry::Stream;
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// Returns the tables and columns that a client may read from a stream, or `None` for all.
-pub(crate) fn sight(user: &UserSession, stream: &Stream) -> Option<Sight> {
+pub(crate) fn sight(user: &UserSession, stream: &Stream) -> Option<VisibleColumns> {
     stream.resource.require_grants.then(|| user.sight())?
 }
 
@@ -19,7 +19,7 @@ pub(crate) fn sight(user: &UserSession, stream: &Stream) -> Option<Sight> {
 pub(super) async fn wait(
     user: Option<&UserSession>,
     stream: &Stream,
-    initial: Option<&Sight>,
+    initial: Option<&VisibleColumns>,
 ) -> CloseReason {
     let Some(user) = user.filter(|user| matches!(user.principal(), Principal::User(_))) else {
         return std::future::pending().await;
@@ -32,7 +32,11 @@ pub(super) async fn wait(
     }
 }
 
-fn check(user: &UserSession, stream: &Stream, initial: Option<&Sight>) -> Result<(), CloseReason> {
+fn check(
+    user: &UserSession,
+    stream: &Stream,
+    initial: Option<&VisibleColumns>,
+) -> Result<(), CloseReason> {
     let who = user.principal();
     let name = &stream.name;
     let current = sight(user, stream);

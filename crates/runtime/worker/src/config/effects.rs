@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_cdc::filter::Patterns;
-use highwater_cdc::filter::internal::as_required;
+use highwater_cdc::filter::{Patterns, as_required};
 use highwater_connector::{TableDescription, patterns};
 
 use crate::plugins::Properties;

@@ -8,8 +8,8 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
+use highwater_connector::MissingFeature;
 use highwater_connector::files::{self, MAX_BYTES as MAX_FILE};
-use highwater_connector::internal::MissingFeature;
 
 use super::declaration::{Declaration, Format};
 use crate::config::WorkerConfig;

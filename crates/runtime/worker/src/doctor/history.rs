@@ -1,7 +1,6 @@
 //! The doctor's finding for a sink that started after retention had deleted part of its trail.
 
-use highwater_connector::remedy::Action;
-use highwater_connector::remedy::internal::DISCARDS;
+use highwater_connector::remedy::{Action, DISCARDS};
 use highwater_connector::{Finding, Severity};
 
 use crate::herder::Herder;

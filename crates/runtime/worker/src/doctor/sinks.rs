@@ -3,10 +3,8 @@
 use std::time::Duration;
 
 use highwater_api::warnings::{Acknowledgement, MISSED_CHANGES};
-use highwater_cdc::rules::Warning;
-use highwater_cdc::rules::internal::ReplacingWebhook;
-use highwater_connector::remedy::internal::DISCARDS;
-use highwater_connector::remedy::{Action, RESTART};
+use highwater_cdc::rules::{ReplacingWebhook, Warning};
+use highwater_connector::remedy::{Action, DISCARDS, RESTART};
 use highwater_connector::{Finding, Severity};
 use tokio::time::timeout;
 

@@ -2,8 +2,7 @@
 //! source.
 
 use highwater_api::snapshots::{SnapshotProgress, SnapshotState};
-use highwater_connector::remedy::internal::{DISCARDS, is_doubt};
-use highwater_connector::remedy::{Action, with_recovery};
+use highwater_connector::remedy::{Action, DISCARDS, is_doubt, with_recovery};
 use highwater_connector::text::shell_word;
 use highwater_connector::{Finding, Severity, StaleTable};
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use highwater_cdc::internal::ReadReason;
+use highwater_cdc::ReadReason;
 use highwater_connector::remedy::Action;
 use highwater_connector::{ActionWrite, ConnectorError, ErrorKind, Generation, Outcome};
 use highwater_kafka_client::OutgoingRecord;

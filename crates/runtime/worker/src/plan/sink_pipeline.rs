@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use highwater_cdc::debezium::destination::{VALUE_FORMAT, ignored_settings};
 use highwater_cdc::rules::events::BEGIN;
-use highwater_cdc::source::internal::warning_code::NEEDS_REVIEW;
+use highwater_cdc::source::warning_code::NEEDS_REVIEW;
 use highwater_connector::{
     Begin, Config, Finding, Problem, Severity, SinkConnector, TopicPartition, WorkerOptions,
 };

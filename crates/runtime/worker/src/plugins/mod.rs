@@ -12,8 +12,9 @@ pub(crate) use panic_guard::{isolated, no_response_error};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_connector::internal::{MissingClass, MissingFeature};
-use highwater_connector::{ConfigDef, Problem, RecordForm, SinkConnector, SourceConnector};
+use highwater_connector::{
+    ConfigDef, MissingClass, MissingFeature, Problem, RecordForm, SinkConnector, SourceConnector,
+};
 
 /// A connector's configuration: flat text properties, as in Kafka Connect.
 pub(crate) type Properties = BTreeMap<String, String>;

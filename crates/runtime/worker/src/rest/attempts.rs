@@ -2,9 +2,8 @@
 
 use axum::Json;
 use axum::extract::State;
-use highwater_api::build;
 use highwater_api::delivery::{Attempt, AttemptId, AttemptRow, Attempts, Sample};
-use highwater_connector::internal::{AttemptContent, AttemptedRow, SampleRow};
+use highwater_connector::{AttemptContent, AttemptedRow, SampleRow};
 use serde_json::Map;
 
 use super::request::{Body, Form, Segments};
@@ -32,9 +31,9 @@ pub(crate) async fn list(
 ) -> Answer<Attempts> {
     let sink = herder.registry.sink_pipeline(&name)?;
     let attempts = kept_attempts(&herder, &name, task)?;
-    Ok(Json(build!(Attempts {
-        attempts: attempts.into_iter().map(|kept| to_response(&sink, kept)).collect()
-    })))
+    Ok(Json(Attempts {
+        attempts: attempts.into_iter().map(|kept| to_response(&sink, kept)).collect(),
+    }))
 }
 
 pub(crate) async fn resend(
@@ -151,11 +150,13 @@ fn to_response(sink: &SinkPipeline, kept: KeptAttempt) -> Attempt {
     let KeptAttempt { attempt: sent, content, body_bytes } = kept;
     let shown = &content.body[..content.body.len().min(SHOWN_BODY_BYTES)];
     let body = (body_bytes > 0).then(|| sink.redactor.text(&String::from_utf8_lossy(shown)));
-    let rows = content.rows.into_iter().map(|AttemptedRow { table, key, operation }| {
-        build!(AttemptRow { table, key, operation: Some(operation.to_owned()) })
+    let rows = content.rows.into_iter().map(|AttemptedRow { table, key, operation }| AttemptRow {
+        table,
+        key,
+        operation: Some(operation.to_owned()),
     });
 
-    build!(Attempt {
+    Attempt {
         at: sent.at,
         id: sent.id,
         method: sent.method,
@@ -167,6 +168,6 @@ fn to_response(sink: &SinkPipeline, kept: KeptAttempt) -> Attempt {
         rows: rows.collect(),
         body,
         is_body_truncated: body_bytes > SHOWN_BODY_BYTES,
-        can_resend: content.repeater.is_some()
-    })
+        can_resend: content.repeater.is_some(),
+    }
 }

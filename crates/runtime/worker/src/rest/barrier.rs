@@ -2,7 +2,6 @@
 
 use axum::Json;
 use axum::extract::State;
-use highwater_api::build;
 use highwater_api::snapshots::{self, Barrier, BarrierRequest, StaleTable};
 
 use super::request::{Body, Form, Segments};
@@ -25,24 +24,26 @@ pub(crate) async fn wait(
     Ok(Json(match herder.barriers.wait(&name, ticket).await? {
         BarrierState::Waiting { ticket, activity } => {
             let ticket = ticket.as_ref().map(Ticket::to_string);
-            build!(Barrier {
+            Barrier {
                 state: snapshots::BarrierState::Waiting,
                 barrier: Some(ticket),
-                activity: Some(activity)
-            })
+                activity: Some(activity),
+                ..Default::default()
+            }
         }
         BarrierState::Reached { trail, stale_tables } => {
             let (trail, offset) =
                 trail.map(|TrailEnd { topic, offset }| (topic, offset.to_string())).unzip();
             let stale = stale_tables
                 .into_iter()
-                .map(|stale| build!(StaleTable { table: stale.table, reason: stale.reason }));
-            build!(Barrier {
+                .map(|stale| StaleTable { table: stale.table, reason: stale.reason });
+            Barrier {
                 state: snapshots::BarrierState::Reached,
                 trail,
                 offset,
-                stale_tables: Some(stale.collect())
-            })
+                stale_tables: Some(stale.collect()),
+                ..Default::default()
+            }
         }
     }))
 }

@@ -7,7 +7,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use highwater_api::internal::{ConnectorStatus as ShownStatus, TaskStatus};
+use highwater_api::{ConnectorStatus as ShownStatus, TaskStatus};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -20,8 +20,7 @@ use super::request::{
 };
 use super::schema_types::{nullable, scalar};
 use super::{Answer, App};
-use crate::config::debezium;
-use crate::config::masking;
+use crate::config::{debezium, masking};
 use crate::herder::{Herder, OffsetChangeOptions, Put, Refusal, ResourceKind, reselection_warning};
 use crate::plugins::{Plugin, Properties};
 use crate::status::{ConnectorStatus, KnownStatus, RemoteStatus, State as TaskState};

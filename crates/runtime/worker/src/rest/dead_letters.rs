@@ -2,7 +2,6 @@
 
 use axum::Json;
 use axum::extract::State;
-use highwater_api::build;
 use highwater_api::delivery::{
     DeadLetter, DeadLetterIds, DeadLetterQuery, DeadLetterResults, DeadLetters, LetterResolution,
     LetterResult, LetterState, ReplayMethod,
@@ -75,13 +74,13 @@ pub(crate) async fn list(
         Replay::Resend(_) => ReplayMethod::Resend,
         Replay::Reread { .. } => ReplayMethod::Reread,
     };
-    Ok(Json(build!(DeadLetters {
+    Ok(Json(DeadLetters {
         topic: queue.topic.clone(),
         pending: pending.to_string(),
         replay,
         next,
-        dead_letters: letters
-    })))
+        dead_letters: letters,
+    }))
 }
 
 fn to_response(letter: &Letter) -> DeadLetter {
@@ -90,7 +89,7 @@ fn to_response(letter: &Letter) -> DeadLetter {
         let key = key_columns(key).map_or(key, |columns| columns.get().as_bytes());
         String::from_utf8_lossy(&key[..key.len().min(MAX_KEY_BYTES)]).into_owned()
     });
-    build!(DeadLetter {
+    DeadLetter {
         id: letter.id.to_string(),
         at: Timestamp::from_millisecond(letter.record.timestamp).ok().map(|at| format!("{at:.0}")),
         state: if letter.is_resolved { LetterState::Resolved } else { LetterState::Pending },
@@ -100,8 +99,8 @@ fn to_response(letter: &Letter) -> DeadLetter {
         partition: cause.map(|cause| cause.origin.partition),
         offset: cause.map(|cause| cause.origin.offset.to_string()),
         table: letter.change().and_then(|change| change.table),
-        key
-    })
+        key,
+    }
 }
 
 pub(crate) async fn replay(
@@ -135,11 +134,11 @@ async fn resolve(
         _ => None,
     });
     let remaining = ids.iter().filter(|id| !outcomes.contains_key(id));
-    Ok(Json(build!(DeadLetterResults {
+    Ok(Json(DeadLetterResults {
         note: note.map(str::to_owned),
         remaining: remaining.map(LetterId::to_string).collect(),
-        results: outcomes.into_iter().map(|(id, outcome)| letter_result(id, outcome)).collect()
-    })))
+        results: outcomes.into_iter().map(|(id, outcome)| letter_result(id, outcome)).collect(),
+    }))
 }
 
 fn letter_result(id: LetterId, outcome: LetterOutcome) -> LetterResult {
@@ -150,5 +149,5 @@ fn letter_result(id: LetterId, outcome: LetterOutcome) -> LetterResult {
         LetterOutcome::Dismissed => (LetterResolution::Dismissed, None),
         LetterOutcome::Failed(cause) => (LetterResolution::Failed, Some(cause)),
     };
-    build!(LetterResult { state, detail, id: id.to_string() })
+    LetterResult { state, detail, id: id.to_string() }
 }

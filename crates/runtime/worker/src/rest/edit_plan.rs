@@ -2,7 +2,6 @@
 
 use axum::Json;
 use axum::extract::State;
-use highwater_api::build;
 use highwater_api::edits::{EditPlan, EditQuery, KeyChange, KeyProblem};
 use serde_json::json;
 
@@ -21,13 +20,14 @@ pub(crate) async fn plan(
     let planned = herder.edit_planner.plan_edit(&name, &patch, &options);
     let plan = Box::pin(planned).await?;
     let difference = plan.difference;
-    let changes = difference
-        .changes
-        .into_iter()
-        .map(|it| build!(KeyChange { key: it.key, before: it.before, after: it.after }));
+    let changes = difference.changes.into_iter().map(|it| KeyChange {
+        key: it.key,
+        before: it.before,
+        after: it.after,
+    });
     let problems =
-        plan.problems.into_iter().map(|it| build!(KeyProblem { key: it.key, message: it.message }));
-    Ok(Json(build!(EditPlan {
+        plan.problems.into_iter().map(|it| KeyProblem { key: it.key, message: it.message });
+    Ok(Json(EditPlan {
         stored: difference.stored,
         changes: changes.collect(),
         secret_keys: difference.secret_keys,
@@ -37,6 +37,6 @@ pub(crate) async fn plan(
         declared_in: plan.declared_in,
         problems: problems.collect(),
         warnings: plan.warnings,
-        findings: plan.findings.map(|all| all.iter().map(|finding| json!(finding)).collect())
-    })))
+        findings: plan.findings.map(|all| all.iter().map(|finding| json!(finding)).collect()),
+    }))
 }

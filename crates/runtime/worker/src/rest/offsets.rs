@@ -2,7 +2,7 @@
 
 use axum::Json;
 use axum::extract::State;
-use highwater_api::internal::{ConnectorOffset, ConnectorOffsets};
+use highwater_api::{ConnectorOffset, ConnectorOffsets};
 use highwater_connector::{SourceOffset, SourcePartition};
 use schemars::JsonSchema;
 use serde::Deserialize;

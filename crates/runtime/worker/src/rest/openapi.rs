@@ -356,7 +356,7 @@ mod tests {
 
     #[test]
     fn derived_schemas_exist_and_replace_none_of_kafka_connect() {
-        let document = build_document(Some(AllRoutes::default()));
+        let document = build_document(Some(AllRoutes));
         let all = &document["components"]["schemas"];
         for (name, schema) in schemas::all().as_object().unwrap() {
             assert_eq!(all[name], *schema, "{name}");

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_api::internal::connect_schemas;
+use highwater_api::connect_schemas;
 use schemars::JsonSchema;
 use schemars::r#gen::SchemaSettings;
 use serde_json::{Map, Value, json};

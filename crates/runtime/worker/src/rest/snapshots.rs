@@ -4,7 +4,7 @@
 use axum::Json;
 use axum::extract::State;
 use highwater_api::snapshots::{SnapshotCause, SnapshotQuery, SnapshotRequest};
-use highwater_cdc::internal::ReadReason;
+use highwater_cdc::ReadReason;
 use serde_json::{Value, json};
 
 use super::request::{Body, Form, Params, Segments};

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use highwater_api::internal::{InstanceStatus, TaskStatus};
-use highwater_cdc::source::internal::CodedWarning;
+use highwater_api::{InstanceStatus, TaskStatus};
+use highwater_cdc::source::CodedWarning;
 use highwater_connector::{ConnectorError, Fact, Generation, Hold, SourceOffset, StaleTable};
 use highwater_transforms::Chain;
 use jiff::Timestamp;

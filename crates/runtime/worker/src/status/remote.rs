@@ -1,7 +1,7 @@
 //! The statuses of connectors and tasks on other workers: their last report, and whether the worker
 //! is still in the group.
 
-use highwater_api::internal::InstanceStatus;
+use highwater_api::InstanceStatus;
 use highwater_connector::remedy::{RESTART, RESUME};
 use highwater_connector::{Finding, Severity};
 use serde::Serialize;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_api::internal::{ConnectorState, InstanceStatus};
 use highwater_api::streams::StreamStatus;
+use highwater_api::{ConnectorState, InstanceStatus};
 use highwater_connector::{Finding, Severity};
 use serde::{Deserialize, Serialize};
 

@@ -1,6 +1,6 @@
 //! The state of a connector or task.
 
-use highwater_api::internal::ConnectorState;
+use highwater_api::ConnectorState;
 
 /// The state of a connector or task, as named in Kafka Connect's REST API.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

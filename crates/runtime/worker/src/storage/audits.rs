@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_connector::internal::RebuildLedger;
+use highwater_connector::RebuildLedger;
 use highwater_kafka_client::OutgoingRecord;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;

@@ -8,7 +8,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
 use highwater_api::warnings::MISSED_CHANGES;
-use highwater_cdc::source::internal::CodedWarning;
+use highwater_cdc::source::CodedWarning;
 use highwater_connector::{Fact, SourceOffset, SourcePartition};
 use highwater_kafka_client::{KafkaError, OutgoingRecord};
 use jiff::Timestamp;

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_cdc::filter::internal::as_required;
+use highwater_cdc::filter::as_required;
 use highwater_connector::{SourceOffset, SourcePartition, patterns};
 use highwater_kafka_client::{KafkaError, OutgoingRecord};
 use serde::{Deserialize, Serialize};

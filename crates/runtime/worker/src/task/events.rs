@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_cdc::internal::{HandledEvent, RecentEvents};
+use highwater_cdc::{HandledEvent, RecentEvents};
 use highwater_connector::Fact;
 use highwater_kafka_client::{Journal, OutgoingRecord};
 use parking_lot::Mutex;

@@ -12,9 +12,8 @@ use std::sync::Arc;
 use highwater_cdc::decode::{ChangeEvent, Image, Operation};
 use highwater_cdc::filter::NameFilter;
 use highwater_cdc::rules::events::BEGIN;
-use highwater_cdc::rules::internal::ReplacingWebhook;
 use highwater_cdc::rules::shape::{DestinationShape, TableShape, TrailShaper};
-use highwater_cdc::rules::{Aliases, Lineage, Rules};
+use highwater_cdc::rules::{Aliases, Lineage, ReplacingWebhook, Rules};
 use highwater_connector::{
     Config, ConnectorError, LogRecord, TableDescription, TableKey, TopicPartition, name_parts,
     patterns, schema_topic,

@@ -8,8 +8,10 @@ use std::time::Duration;
 use async_trait::async_trait;
 use highwater_cdc::baseline::{Answer, Baselines};
 use highwater_connector::definitions::Definitions;
-use highwater_connector::internal::{RebuildEdit, RebuildLedger, SourceReads};
-use highwater_connector::{ConnectorError, Generation, RestartHistory, SourceBarrier};
+use highwater_connector::{
+    ConnectorError, Generation, RebuildEdit, RebuildLedger, RestartHistory, SourceBarrier,
+    SourceReads,
+};
 use highwater_kafka_client::{Journal, OutgoingRecord};
 use tokio::sync::watch;
 use tokio::time::Instant;

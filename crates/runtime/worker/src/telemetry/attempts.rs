@@ -3,8 +3,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use highwater_connector::Attempt;
-use highwater_connector::internal::AttemptContent;
+use highwater_connector::{Attempt, AttemptContent};
 
 const MAX_ATTEMPTS_KEPT: usize = 25;
 const MAX_RESPONSE_BYTES: usize = 512;

@@ -16,7 +16,6 @@ const PREFIX_KEYS: [&str; 2] = ["cdc.topic.prefix", "topic.prefix"];
 
 /// A trail with `trail.retention.policy=readers`, and the progress of its sinks.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct TrailReaders {
     /// The trail's topic.
     pub topic: String,

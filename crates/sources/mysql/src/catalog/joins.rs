@@ -46,8 +46,7 @@ pub(crate) async fn joinable_tables(settings: &Settings) -> Result<Definitions> 
 
     let mut definitions = Definitions::new(Dialect::MySql, "");
     for (name, keys) in keys {
-        let mut table = Table::default();
-        table.name = name;
+        let mut table = Table { name, ..Default::default() };
         table.foreign_keys.extend(keys.into_values());
         definitions.tables.push(table);
     }

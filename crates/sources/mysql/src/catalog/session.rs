@@ -3,9 +3,8 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-use highwater_database::Address;
-use highwater_database::internal::{Keepable, SessionKeeper, SessionLease};
 use highwater_database::mysql::Connection;
+use highwater_database::{Address, Keepable, SessionKeeper, SessionLease};
 
 use super::dictionary::{definitions, listed_definition, load_charsets};
 use super::{DictionaryLookup, Lookahead, Outlook, log_end, logs_cascades};

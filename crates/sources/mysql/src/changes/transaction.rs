@@ -5,7 +5,7 @@ use std::sync::Arc;
 use highwater_cdc::debezium::Signal;
 use highwater_cdc::source::Command;
 use highwater_cdc::{Cell, Op};
-use highwater_connector::remedy::internal::DISCARDS;
+use highwater_connector::remedy::DISCARDS;
 use highwater_connector::{ConnectorError, ErrorKind, NO_CASCADE_HEADER};
 use highwater_database::mysql::reader::lossy;
 

@@ -6,7 +6,7 @@
 
 use std::collections::HashMap;
 
-use highwater_connector::remedy::internal::DISCARDS;
+use highwater_connector::remedy::DISCARDS;
 use highwater_connector::{ConnectorError, ErrorKind};
 
 use crate::binlog::transaction::{Body, Ending, Transaction};

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use highwater_connector::{ConnectorError, TaskStore};
-use highwater_database::Address;
-use highwater_database::internal::{SessionKeeper, SessionLease};
 use highwater_database::mysql::{Connection, Login};
+use highwater_database::{Address, SessionKeeper, SessionLease};
 use tokio::sync::Mutex;
 
 use crate::error::Result;

@@ -9,8 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use highwater_cdc::source::Warnings;
-use highwater_cdc::source::internal::{CodedWarning, warning_code};
+use highwater_cdc::source::{CodedWarning, Warnings, warning_code};
 use highwater_cdc::task::Background;
 use highwater_connector::Fact;
 use tokio::sync::{Notify, watch};

@@ -5,9 +5,8 @@ use highwater_cdc::rules::{OldValues, SourceCatalog, SourceColumn};
 use highwater_cdc::schema::LogicalType;
 use highwater_cdc::source::Name as _;
 use highwater_connector::Dialect;
-use highwater_database::Engine;
-use highwater_database::internal::TakesEffect;
 use highwater_database::mysql::Flavor;
+use highwater_database::{Engine, TakesEffect};
 
 use crate::catalog::{self, DictionaryLookup, Variables};
 use crate::error::Result;

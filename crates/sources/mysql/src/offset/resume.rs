@@ -2,8 +2,7 @@
 //! start position.
 
 use highwater_cdc::source::StoredOffset as _;
-use highwater_connector::remedy::OffsetEdit;
-use highwater_connector::remedy::internal::DISCARDS;
+use highwater_connector::remedy::{DISCARDS, OffsetEdit};
 use highwater_connector::{ConnectorError, ErrorKind};
 
 use super::{Gtids, Location, Offset, Start};

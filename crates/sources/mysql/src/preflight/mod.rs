@@ -12,7 +12,7 @@ mod unlogged;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use highwater_cdc::source::internal::CodedWarning;
+use highwater_cdc::source::CodedWarning;
 use highwater_connector::remedy::{AS_ADMINISTRATOR, RESTART};
 use highwater_connector::{ConnectorError, ErrorKind, Finding, Severity, SourceOffset};
 use highwater_database::Engine;

@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use highwater_connector::remedy::{AS_ADMINISTRATOR, Action};
 use highwater_connector::{ConnectorError, ErrorKind, Finding, Severity};
-use highwater_database::Engine;
-use highwater_database::internal::{Service, TakesEffect};
 use highwater_database::mysql::{Connection, Flavor};
+use highwater_database::{Engine, Service, TakesEffect};
 
 use super::{Report, warning};
 use crate::catalog::Variables;

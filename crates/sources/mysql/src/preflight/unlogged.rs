@@ -1,8 +1,7 @@
 //! Finds the captured tables whose rows can change without row events: through foreign keys, `MERGE`
 //! tables, and transaction-precise system versioning.
 
-use highwater_cdc::source::Name as _;
-use highwater_cdc::source::internal::CodedWarning;
+use highwater_cdc::source::{CodedWarning, Name as _};
 use highwater_connector::remedy::Action;
 use highwater_connector::{ConnectorError, ErrorKind};
 use highwater_database::mysql::{Connection, Flavor};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use highwater_cdc::ListedTables;
 use highwater_cdc::filter::{Engine, NameFilter, WorkTable};
-use highwater_cdc::internal::ListedTables;
 use highwater_cdc::source::{Name as _, name_filter};
 use highwater_connector::{Config, Problem};
 

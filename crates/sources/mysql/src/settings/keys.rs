@@ -5,7 +5,7 @@ use highwater_cdc::debezium::driver::Alias;
 use highwater_cdc::debezium::keys::{Ignored, Restricted};
 use highwater_cdc::source;
 use highwater_connector::{ConfigDef, ConfigKey, Importance, KeyType, keys};
-use highwater_database::internal::IAM_KEYS;
+use highwater_database::IAM_KEYS;
 
 const JAVA: &str = "Java code cannot be loaded. Remove the key.";
 const WHOLE_SETS: &str =

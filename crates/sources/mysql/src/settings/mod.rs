@@ -9,7 +9,7 @@ use highwater_cdc::columns::type_rules::{BINLOG_CONVERTERS, converter_problems};
 use highwater_cdc::debezium::{self, Options};
 use highwater_cdc::direct::SINK_KEY;
 use highwater_cdc::encode::TimeMode;
-use highwater_cdc::schema::internal::HANDOVER_KEY;
+use highwater_cdc::schema::HANDOVER_KEY;
 use highwater_cdc::source::{Name as _, SourceSettings};
 use highwater_connector::{Config, Problem, RECOVERY_POLICY};
 use highwater_database::Address;

@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
-use highwater_cdc::internal::ReadReason;
 use highwater_cdc::repair::Repair;
 use highwater_cdc::schema::{CHANGES_REPLACED, MERGED_HEADER};
 use highwater_cdc::source::{
     Cleanup, Ending, NoRow, SourceRow, Stamp, TableRead, after_last_row, before_first_row,
 };
-use highwater_cdc::{Cell, Op, SnapshotMark};
+use highwater_cdc::{Cell, Op, ReadReason, SnapshotMark};
 use highwater_connector::{Position, SourceRecord};
 
 use crate::binlog::rows::Field;

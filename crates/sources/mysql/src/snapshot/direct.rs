@@ -12,9 +12,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use highwater_cdc::direct::{HEADER, SINK_KEY};
-use highwater_cdc::internal::{CellEncoder, DirectOutcome, DirectReport, DirectSinks};
 use highwater_cdc::source::{Ending, NoRow, SourceSettings, Stamp};
-use highwater_cdc::{Op, SnapshotMark};
+use highwater_cdc::{CellEncoder, DirectOutcome, DirectReport, DirectSinks, Op, SnapshotMark};
 use highwater_connector::RecordPath;
 use highwater_database::mysql::{ClientError, Connection};
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use highwater_cdc::SnapshotMark;
-use highwater_cdc::source::internal::warning_code;
+use highwater_cdc::source::warning_code;
 use highwater_connector::ConnectorError;
 use highwater_database::Engine;
 use highwater_database::mysql::{ClientError, Connection, Flavor};

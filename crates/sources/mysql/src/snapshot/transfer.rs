@@ -6,10 +6,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_cdc::Cell;
 use highwater_cdc::direct::Rows;
-use highwater_cdc::internal::{CellEncoder, DirectReport, Invitation, UnsuitableRow};
 use highwater_cdc::task::Background;
+use highwater_cdc::{Cell, CellEncoder, DirectReport, Invitation, UnsuitableRow};
 use highwater_database::mysql::{Connection, fields};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;

@@ -5,8 +5,7 @@ mod recovery;
 
 use std::sync::Arc;
 
-use highwater_cdc::source::internal::{CodedWarning, warning_code};
-use highwater_cdc::source::{CapturedTables as _, SnapshotMode};
+use highwater_cdc::source::{CapturedTables as _, CodedWarning, SnapshotMode, warning_code};
 use highwater_connector::remedy::OffsetEdit;
 use highwater_connector::{ConnectorError, SourceOffset};
 

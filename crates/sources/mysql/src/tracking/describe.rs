@@ -4,8 +4,7 @@
 use std::sync::Arc;
 
 use highwater_cdc::schema::{At, SchemaAction, SchemaChange, SchemaHistory};
-use highwater_cdc::source::NoRow;
-use highwater_cdc::source::internal::warning_code;
+use highwater_cdc::source::{NoRow, warning_code};
 use highwater_cdc::task::now_us;
 use highwater_cdc::{Op, Origin};
 use highwater_connector::{Cascade, Position};

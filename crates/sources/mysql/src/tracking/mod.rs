@@ -26,7 +26,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Instant;
 
 use highwater_cdc::filter::work_table_notice;
-use highwater_cdc::source::internal::warning_code;
+use highwater_cdc::source::warning_code;
 
 use crate::catalog::Catalog;
 use crate::name::TableName;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_cdc::internal::TableRenames;
+use highwater_cdc::TableRenames;
 use highwater_cdc::source::Name as _;
 
 use super::plan::{DdlPlan, TableChange};

@@ -8,8 +8,7 @@ use highwater_cdc::Op;
 use highwater_cdc::schema::CHANGES_REPLACED;
 use highwater_cdc::settings::ChangeHandling;
 use highwater_cdc::source::{CapturedTables as _, Ending, NoRow, Outcome};
-use highwater_connector::remedy::Action;
-use highwater_connector::remedy::internal::DISCARDS;
+use highwater_connector::remedy::{Action, DISCARDS};
 use highwater_connector::{ConnectorError, ErrorKind};
 
 use super::{Captured, Cursor, Job, Reach, Tracker, restart};

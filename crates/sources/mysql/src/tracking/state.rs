@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_cdc::internal::TableRenames;
+use highwater_cdc::TableRenames;
 use highwater_cdc::source::{self, SourceSettings, TableRead};
 use highwater_connector::Generation;
 use serde::{Deserialize, Serialize};

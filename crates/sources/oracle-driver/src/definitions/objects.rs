@@ -367,10 +367,12 @@ impl ObjectReader<'_> {
                     self.list(&table, "unique constraint", &name, definition);
                 }
                 (_, Some((parent, parent_columns))) if is_enabled => {
-                    let mut key = ForeignKey::default();
-                    key.name = name;
-                    key.columns = column_names;
-                    key.parent = (*parent).clone();
+                    let mut key = ForeignKey {
+                        name,
+                        columns: column_names,
+                        parent: (*parent).clone(),
+                        ..Default::default()
+                    };
                     key.parent_columns.clone_from(parent_columns);
                     key.actions.extend((rule != "NO ACTION").then(|| format!(" ON DELETE {rule}")));
                     key.is_deferrable = is_deferrable;
@@ -406,11 +408,12 @@ impl ObjectReader<'_> {
         let is_known = |index: &Index| index.is_unique && index.columns == columns;
         if columns != table.key && !table.indexes.iter().any(is_known) {
             table.indexes.retain(|index| index.name != name);
-            let mut index = Index::default();
-            index.name = name;
-            index.is_unique = true;
-            index.definition = format!("UNIQUE ({})", quoted_list(&columns));
-            index.columns = columns;
+            let index = Index {
+                name,
+                is_unique: true,
+                definition: format!("UNIQUE ({})", quoted_list(&columns)),
+                columns,
+            };
             table.indexes.push(index);
         }
     }

@@ -107,21 +107,39 @@ pub(crate) fn read(
         columns.sort_by_key(|own| (own.position.is_none(), own.position, own.layout.name.clone()));
         let own = table_name(&name);
         let column = |CatalogColumn { layout, is_virtual, .. }: CatalogColumn| {
-            let mut column = Column::default();
-            column.declared = layout.declared_type();
-            column.is_nullable = layout.is_nullable;
-            column.delivery = match settings.tables.columns.delivery(&own, &layout.name) {
-                Delivery::Values | Delivery::Masked if is_virtual => Delivery::Uncaptured,
-                delivery => delivery,
+            let column = Column {
+                declared: layout.declared_type(),
+                is_nullable: layout.is_nullable,
+                delivery: match settings.tables.columns.delivery(&own, &layout.name) {
+                    Delivery::Values | Delivery::Masked if is_virtual => Delivery::Uncaptured,
+                    delivery => delivery,
+                },
+                name: layout.name,
+                ..Default::default()
             };
-            column.name = layout.name;
-            column
+            Column {
+                declared: layout.declared_type(),
+                is_nullable: layout.is_nullable,
+                delivery: match settings.tables.columns.delivery(&own, &layout.name) {
+                    Delivery::Values | Delivery::Masked if is_virtual => Delivery::Uncaptured,
+                    delivery => delivery,
+                },
+                name: layout.name,
+                ..Default::default()
+            }
         };
-        let mut table = Table::default();
-        table.columns = columns.into_iter().map(column).collect();
-        table.name = name;
-        table.is_captured = true;
-        table
+        let table = Table {
+            columns: columns.into_iter().map(column).collect(),
+            name,
+            is_captured: true,
+            ..Default::default()
+        };
+        Table {
+            columns: columns.into_iter().map(column).collect(),
+            name,
+            is_captured: true,
+            ..Default::default()
+        }
     };
     Ok(all.into_iter().map(table).collect())
 }

@@ -1,8 +1,7 @@
 //! The `highwater doctor` checks that redo logs are kept long enough (DOC-9, DOC-10, DOC-20, DOC-23
 //! and DOC-24), and that the redo at the connector's stored position still exists.
 
-use highwater_connector::remedy::Action;
-use highwater_connector::remedy::internal::DISCARDS;
+use highwater_connector::remedy::{Action, DISCARDS};
 use highwater_connector::{CONNECTOR_NAME, Finding, Severity};
 use highwater_oracle::mining::inventory;
 use highwater_oracle::position::Lanes;

@@ -96,10 +96,12 @@ impl TableReader {
     pub(crate) fn encodings(&mut self, table: &TableName) -> Result<TableStorage, SessionError> {
         self.enter(table.pdb.as_deref())?;
 
-        let mut storage = TableStorage::default();
-        storage.charset = parameter(&mut self.link, "NLS_CHARACTERSET")?;
-        storage.national_charset = parameter(&mut self.link, "NLS_NCHAR_CHARACTERSET")?;
-        storage.time_zone = self.link.one(Statement::select("DBTIMEZONE", "DUAL"), Cells::text)?;
+        let storage = TableStorage {
+            charset: parameter(&mut self.link, "NLS_CHARACTERSET")?,
+            national_charset: parameter(&mut self.link, "NLS_NCHAR_CHARACTERSET")?,
+            time_zone: self.link.one(Statement::select("DBTIMEZONE", "DUAL"), Cells::text)?,
+            ..Default::default()
+        };
         Ok(storage)
     }
 

@@ -1,7 +1,7 @@
 //! Errors for rows that cannot be delivered. They name the table and column, but never a value.
 
 use highwater_cdc::ValueError;
-use highwater_connector::remedy::internal::DISCARDS;
+use highwater_connector::remedy::DISCARDS;
 
 use super::shape::Shape;
 use super::value::form::LiteralError;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use highwater_cdc::schema::{Dialect, SchemaChange};
-use highwater_connector::remedy::internal::DISCARDS;
+use highwater_connector::remedy::DISCARDS;
 
 use super::output::RecordOutput;
 use super::queries::Queries;

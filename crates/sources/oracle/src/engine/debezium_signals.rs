@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use highwater_cdc::debezium::{Action, Signal};
 use highwater_cdc::filter::Patterns;
 use highwater_cdc::snapshot::QueuedSnapshot;
-use highwater_cdc::source::internal::warning_code;
+use highwater_cdc::source::warning_code;
 
 use super::Engine;
 use super::output::RecordOutput;

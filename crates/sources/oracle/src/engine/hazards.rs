@@ -1,7 +1,7 @@
 //! Status warnings about conditions that do not stop the task, but can make consumers' rows wrong.
 
 use highwater_cdc::filter::work_table_notice;
-use highwater_cdc::source::internal::{CodedWarning, warning_code};
+use highwater_cdc::source::{CodedWarning, warning_code};
 
 use super::Engine;
 use super::output::RecordOutput;

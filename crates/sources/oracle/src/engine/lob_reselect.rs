@@ -5,7 +5,7 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use highwater_connector::remedy::internal::DISCARDS;
+use highwater_connector::remedy::DISCARDS;
 
 use super::output::RecordOutput;
 use super::queries::Queries;

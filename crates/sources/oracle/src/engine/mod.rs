@@ -38,8 +38,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_cdc::source::Warnings;
-use highwater_cdc::source::internal::CodedWarning;
+use highwater_cdc::source::{CodedWarning, Warnings};
 use highwater_connector::StaleTable;
 use thiserror::Error;
 

@@ -215,7 +215,7 @@ fn not_readable(table: &TableName, commit: Scn) -> OracleError {
         format!(
             "exclude {table} with cdc.tables.exclude. On a trail, you can replace such changes with \
              a snapshot of the table, {}: {}",
-            highwater_connector::remedy::internal::DISCARDS,
+            highwater_connector::remedy::DISCARDS,
             crate::error::reread_action()
         ),
     )

@@ -36,7 +36,3 @@ pub trait RecordOutput {
     /// Returns [`Closed`] if the output was closed.
     fn wait(&mut self, time: Duration) -> Result<(), Closed>;
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::RecordOutput as Outlet;

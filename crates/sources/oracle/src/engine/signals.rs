@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use highwater_cdc::internal::requested_reads;
+use highwater_cdc::requested_reads;
 use highwater_cdc::snapshot::{Refusal, Request, Signal};
 
 use super::output::RecordOutput;

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use highwater_cdc::internal::ReadReason;
+use highwater_cdc::ReadReason;
 use highwater_cdc::snapshot::{Progress, RowProgress, SnapshotEdge, SnapshotMode, Step};
 use highwater_cdc::source::Cleanup;
 use highwater_connector::SourceOffset;

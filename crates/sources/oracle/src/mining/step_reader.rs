@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use highwater_connector::remedy::internal::DISCARDS;
-use highwater_connector::remedy::{OffsetEdit, RESTART_CONNECTOR};
+use highwater_connector::remedy::{DISCARDS, OffsetEdit, RESTART_CONNECTOR};
 
 use crate::model::row::{ObjectId, Operation, RedoRow};
 use crate::session::{Dictionary, OpenTransaction, RedoLog};

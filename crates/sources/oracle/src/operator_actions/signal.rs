@@ -1,8 +1,7 @@
 //! `highwater oracle signal`: writes a record to the signal topic, which the task answers with an
 //! event.
 
-use highwater_connector::remedy::Action;
-use highwater_connector::remedy::internal::DISCARDS;
+use highwater_connector::remedy::{Action, DISCARDS};
 use highwater_connector::{ActionWrite, ConnectorError, Generation, Outcome, SourceOffset};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};

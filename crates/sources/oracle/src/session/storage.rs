@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The present storage of a table's columns.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct TableStorage {
     /// The names of the columns by `SEGMENT_COLUMN_ID`. Hidden columns have such a position, and
     /// virtual ones do not.
@@ -19,7 +18,6 @@ pub struct TableStorage {
 
 /// The columns of a table in which a stored NULL may stand for a default.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct ColumnDefaults {
     /// The names of all columns, in the order of the table's layout.
     pub columns: Vec<String>,

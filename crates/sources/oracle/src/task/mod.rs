@@ -14,8 +14,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use highwater_cdc::encode::value_format;
 use highwater_cdc::route::distinct_tables;
-use highwater_cdc::source::Status;
-use highwater_cdc::source::internal::{CodedWarning, warning_code};
+use highwater_cdc::source::{CodedWarning, Status, warning_code};
 use highwater_connector::{
     ConnectorError, Fact, Position, SourceItem, SourceOffset, SourceTask, StaleTable, Start,
     TableDescription, TaskStore, ValueFormat,

@@ -160,8 +160,3 @@ fn take_over(new: &mut Translation, start: Scn) {
         );
     }
 }
-
-// Former names.
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "renamed to `TranslationOptions`")]
-pub type Terms = TranslationOptions;

@@ -28,10 +28,12 @@ impl Catalog {
         for row in self.rows("reading the foreign keys", FOREIGN_KEYS, &[]).await? {
             let [name, parent] = [0, 2]
                 .map(|at| Name::new(None, row.get::<_, &str>(at), row.get::<_, &str>(at + 1)));
-            let mut key = ForeignKey::default();
-            key.parent = parent;
-            key.columns = row.get(4);
-            key.parent_columns = row.get(5);
+            let key = ForeignKey {
+                parent,
+                columns: row.get(4),
+                parent_columns: row.get(5),
+                ..Default::default()
+            };
 
             let table = tables.entry(name.clone()).or_default();
             table.name = name;

@@ -4,7 +4,7 @@
 use std::collections::{HashMap, HashSet};
 
 use highwater_connector::{ConnectorError, Retry};
-use highwater_database::internal::Service;
+use highwater_database::Service;
 use tokio_postgres::Row;
 
 use super::server::QueryPoint;

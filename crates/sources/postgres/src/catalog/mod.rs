@@ -18,8 +18,8 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use highwater_connector::{ConnectorError, ErrorKind};
-use highwater_database::internal::{Keepable, watch_shutdown};
 use highwater_database::postgres::Login;
+use highwater_database::{Keepable, watch_shutdown};
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use highwater_connector::ConnectorError;
-use highwater_database::internal::Service;
+use highwater_database::Service;
 use tokio::time::Instant;
 
 use super::Catalog;

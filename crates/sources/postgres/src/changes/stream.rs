@@ -5,10 +5,9 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_cdc::source::internal::{CodedWarning, warning_code};
+use highwater_cdc::source::{CodedWarning, warning_code};
 use highwater_cdc::task::Signals;
-use highwater_connector::remedy::OffsetEdit;
-use highwater_connector::remedy::internal::DISCARDS;
+use highwater_connector::remedy::{DISCARDS, OffsetEdit};
 use highwater_connector::{ConnectorError, Fact, Retry, SourceItem, StaleTable, TaskStore};
 use tokio::time::{Instant, timeout};
 

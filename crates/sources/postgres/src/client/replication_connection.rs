@@ -5,13 +5,9 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use highwater_connector::ConnectorError;
 use highwater_connector::text::row_data;
-pub(crate) use highwater_database::internal::is_shutting_down;
-use highwater_database::internal::{
-    LoginFailure, SERVER_DEPENDENT_SETTINGS, log_in, startup_settings,
-};
-use highwater_database::postgres::Login;
-use highwater_database::postgres::tls_error;
-use highwater_database::postgres::{Transport, tls_cause};
+pub(crate) use highwater_database::is_shutting_down;
+use highwater_database::postgres::{Login, Transport, tls_cause, tls_error};
+use highwater_database::{LoginFailure, SERVER_DEPENDENT_SETTINGS, log_in, startup_settings};
 use postgres_protocol::message::frontend;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;

@@ -5,8 +5,8 @@ mod publication;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
+use highwater_cdc::TableRenames;
 use highwater_cdc::columns::ColumnRules;
-use highwater_cdc::internal::TableRenames;
 use highwater_cdc::schema::{ColumnSchema, LogicalType};
 use sha2::{Digest as _, Sha256};
 

@@ -2,8 +2,7 @@
 
 use highwater_connector::remedy::RESUME;
 use highwater_connector::{ConnectorError, Finding, Hold, SOURCE_BUSY, Severity, SourceOffset};
-use highwater_database::Engine;
-use highwater_database::internal::{Service, TakesEffect, tls_fallback_warning};
+use highwater_database::{Engine, Service, TakesEffect, tls_fallback_warning};
 
 use crate::catalog::Catalog;
 use crate::error::code;

@@ -11,12 +11,10 @@ pub(crate) mod survey;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_cdc::internal::{HandledEvent, RecentEvents};
-use highwater_cdc::source::Warnings;
-use highwater_cdc::source::internal::{CodedWarning, warning_code};
+use highwater_cdc::source::{CodedWarning, Warnings, warning_code};
+use highwater_cdc::{HandledEvent, RecentEvents};
 use highwater_connector::{ConnectorError, Fact, Finding, Hold, Severity, TaskStore};
-use highwater_database::Address;
-use highwater_database::internal::{SessionKeeper, tls_fallback_warning};
+use highwater_database::{Address, SessionKeeper, tls_fallback_warning};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};

@@ -5,11 +5,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_cdc::internal::{DirectSinks, ReadReason};
 use highwater_cdc::repair::Repair;
-use highwater_cdc::source::internal::{CodedWarning, warning_code};
-use highwater_cdc::source::{Cleanup, NoRow, Warnings};
-use highwater_cdc::{Op, Origin, SnapshotMark, direct};
+use highwater_cdc::source::{Cleanup, CodedWarning, NoRow, Warnings, warning_code};
+use highwater_cdc::{DirectSinks, Op, Origin, ReadReason, SnapshotMark, direct};
 use highwater_connector::{ConnectorError, SourceItem};
 
 use super::Output;

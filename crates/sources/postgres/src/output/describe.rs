@@ -13,7 +13,7 @@ use highwater_cdc::generated::Inputs;
 use highwater_cdc::schema::{
     At, Dialect, ObservedColumns, RemovalReason, Resolved, SchemaAction, SchemaChange,
 };
-use highwater_cdc::source::internal::{CodedWarning, warning_code};
+use highwater_cdc::source::{CodedWarning, warning_code};
 use highwater_connector::{Bounds, ConnectorError, SourceItem, TableDescription};
 
 use super::delivery::{Delivery, SnapshotStamp};

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use highwater_cdc::filter::work_table_notice;
-use highwater_cdc::source::internal::CodedWarning;
+use highwater_cdc::source::CodedWarning;
 use highwater_connector::{ConnectorError, ErrorKind, Finding, Severity};
 
 use crate::error::code;

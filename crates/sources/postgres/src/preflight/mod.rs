@@ -23,8 +23,7 @@ pub(crate) mod withdrawal;
 
 use highwater_connector::remedy::{Action, RESTART};
 use highwater_connector::{ConnectorError, ErrorKind, Finding, Severity};
-use highwater_database::Engine;
-use highwater_database::internal::{Service, TakesEffect};
+use highwater_database::{Engine, Service, TakesEffect};
 
 use crate::error::{begin_again, code};
 use crate::inventory::{Inventory, Publication, Table};

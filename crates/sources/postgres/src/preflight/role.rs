@@ -7,8 +7,7 @@ use std::collections::BTreeSet;
 
 use highwater_connector::ConnectorError;
 use highwater_connector::remedy::AS_ADMINISTRATOR;
-use highwater_database::Engine;
-use highwater_database::internal::Service;
+use highwater_database::{Engine, Service};
 
 use super::plan::PublicationPlan;
 use super::{refusal, row_security};

@@ -2,8 +2,7 @@
 
 use highwater_connector::remedy::Action;
 use highwater_connector::{Finding, Severity};
-use highwater_database::Engine;
-use highwater_database::internal::{Service, TakesEffect};
+use highwater_database::{Engine, Service, TakesEffect};
 
 use super::Capacity;
 use crate::error::code;

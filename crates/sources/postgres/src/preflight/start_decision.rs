@@ -3,8 +3,7 @@
 //!
 //! See rule P3 in `internals/invariants.md`.
 
-use highwater_connector::remedy::internal::DISCARDS;
-use highwater_connector::remedy::{OffsetEdit, RESTART};
+use highwater_connector::remedy::{DISCARDS, OffsetEdit, RESTART};
 use highwater_connector::{ConnectorError, ErrorKind};
 use highwater_database::standard_literal;
 

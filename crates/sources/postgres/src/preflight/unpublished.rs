@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use highwater_cdc::source::internal::CodedWarning;
+use highwater_cdc::source::CodedWarning;
 use highwater_connector::{Finding, Severity};
 
 use super::identity::{self, IdentityDefect};

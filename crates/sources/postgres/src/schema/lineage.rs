@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use highwater_cdc::internal::TableRenames;
+use highwater_cdc::TableRenames;
 use serde::{Deserialize, Serialize};
 
 use crate::name::TableName;

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
+use highwater_cdc::ListedTables;
 use highwater_cdc::debezium::Options;
 use highwater_cdc::filter::{Engine, NameFilter, WorkTable};
-use highwater_cdc::internal::ListedTables;
 use highwater_connector::{Config, patterns};
 use parking_lot::Mutex;
 

@@ -1,7 +1,7 @@
 //! The configuration keys, with their defaults and documentation.
 
 use highwater_connector::{ConfigDef, ConfigKey, Importance, KeyType, keys};
-use highwater_database::internal::IAM_KEYS;
+use highwater_database::IAM_KEYS;
 use highwater_database::postgres::{ChannelBindingMode, SESSION_ATTRIBUTES, SslMode};
 
 use super::debezium;

@@ -13,7 +13,7 @@ use std::time::Duration;
 use highwater_cdc::direct::SINK_KEY;
 use highwater_cdc::filter::NameFilter;
 use highwater_cdc::rules::events::outbox::message::PREFIXES_KEY;
-use highwater_cdc::schema::internal::HANDOVER_KEY;
+use highwater_cdc::schema::HANDOVER_KEY;
 pub(crate) use highwater_cdc::settings::{
     ChangeHandling, RECORD_LIMIT, Skipped, is_per_table, signals_topic, state_topic,
 };

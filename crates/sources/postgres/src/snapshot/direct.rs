@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use highwater_cdc::direct::{BINARY_HEADER, BINARY_TRAILER, Column, Rows};
-use highwater_cdc::internal::{
+use highwater_cdc::{
     CellEncoder, Demand, DirectReport, DirectSinks, Invitation, RowFormat, SpareConnections,
     UnsuitableRow,
 };

@@ -12,10 +12,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_cdc::SnapshotMark;
-use highwater_cdc::internal::{DirectOutcome, DirectReport, DirectSinks, ReadReason};
 use highwater_cdc::schema::MERGED_HEADER;
 use highwater_cdc::source::{TableRead, after_last_row, before_first_row};
+use highwater_cdc::{DirectOutcome, DirectReport, DirectSinks, ReadReason, SnapshotMark};
 use highwater_connector::{ConnectorError, Fact, SourceItem, TaskStore};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};

@@ -11,12 +11,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use highwater_cdc::SnapshotMark;
-use highwater_cdc::internal::ReadReason;
 use highwater_cdc::repair::Repair;
 use highwater_cdc::schema::MERGED_HEADER;
 use highwater_cdc::source::{Cleanup, Ending, TableRead, after_last_row, before_first_row};
 use highwater_cdc::task::vanished::{Search, Vanished};
+use highwater_cdc::{ReadReason, SnapshotMark};
 use highwater_connector::{ConnectorError, Fact, Generation, Retry, SourceItem, TaskStore};
 use tokio::sync::mpsc;
 use tokio::time::Instant;

@@ -12,8 +12,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_cdc::SnapshotMark;
-use highwater_cdc::internal::SpareConnections;
+use highwater_cdc::{SnapshotMark, SpareConnections};
 use highwater_connector::ConnectorError;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;

@@ -10,8 +10,8 @@
 
 use std::ops::ControlFlow;
 
+use highwater_cdc::DirectSinks;
 use highwater_cdc::decode::Image;
-use highwater_cdc::internal::DirectSinks;
 use highwater_cdc::rules::events::outbox::message;
 use highwater_cdc::source::Ending;
 use highwater_connector::{ConnectorError, Hw, LoggedRecord, TaskStore};

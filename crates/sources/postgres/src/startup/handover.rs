@@ -3,8 +3,7 @@
 
 use std::collections::HashMap;
 
-use highwater_cdc::schema::SchemaHistory;
-use highwater_cdc::schema::internal::PublishedIds;
+use highwater_cdc::schema::{PublishedIds, SchemaHistory};
 use highwater_connector::{Generation, TableDescription};
 
 use crate::inventory::{Inventory, Table};

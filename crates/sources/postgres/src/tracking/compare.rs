@@ -8,8 +8,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use highwater_connector::remedy::internal::DISCARDS;
-use highwater_connector::remedy::{Action, RESTART};
+use highwater_connector::remedy::{Action, DISCARDS, RESTART};
 use highwater_connector::{ConnectorError, ErrorKind};
 
 use super::Tracker;

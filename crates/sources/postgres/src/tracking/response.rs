@@ -4,8 +4,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use highwater_cdc::source::{Command, Ending};
-use highwater_connector::remedy::Action;
-use highwater_connector::remedy::internal::DISCARDS;
+use highwater_connector::remedy::{Action, DISCARDS};
 
 use super::Tracker;
 use super::compare::{Comparison, DriftKind, Survey, TableDrift};

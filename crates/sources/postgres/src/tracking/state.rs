@@ -1,7 +1,7 @@
 //! The per-table and connector-wide state that is stored as JSON in the state topic. To stay
 //! compatible with stored data, fields may only be added.
 
-use highwater_cdc::internal::TableRenames;
+use highwater_cdc::TableRenames;
 use serde::{Deserialize, Serialize};
 
 use crate::inventory::{Attribute, Inventory, Table};

@@ -6,7 +6,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use futures_util::FutureExt as _;
-use highwater_cdc::source::internal::CodedWarning;
+use highwater_cdc::source::CodedWarning;
 use highwater_connector::{ConnectorError, ErrorKind, Receipt, SinkContext, TopicPartition};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::task::JoinHandle;

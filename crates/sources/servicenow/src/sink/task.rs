@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use highwater_cdc::source::internal::{CodedWarning, warning_code};
+use highwater_cdc::source::{CodedWarning, warning_code};
 use highwater_connector::{
     Config, ConnectorError, ErrorKind, Fact, Problem, SinkContext, SinkFailure, SinkOffsets,
     SinkProgress, SinkRecord, SinkTask, TopicPartition,

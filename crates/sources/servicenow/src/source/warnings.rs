@@ -1,8 +1,8 @@
 //! Warnings about problems that do not stop a table from being read, such as hidden rows. They
 //! appear in the connector's status and in `highwater doctor`.
 
-use highwater_cdc::source::internal::CodedWarning;
-use highwater_connector::remedy::internal::DISCARDS;
+use highwater_cdc::source::CodedWarning;
+use highwater_connector::remedy::DISCARDS;
 use highwater_connector::{Config, Finding, Severity};
 
 use super::table::{PREFIX, Table};

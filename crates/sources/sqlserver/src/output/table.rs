@@ -8,13 +8,12 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use highwater_cdc::columns::{ColumnName, ColumnRules, SourceTable};
 use highwater_cdc::encode::{TimeMode, json_type};
 use highwater_cdc::generated::Inputs;
-use highwater_cdc::internal::has_dropped_column;
 use highwater_cdc::schema::described_types::DescribedTypes;
 use highwater_cdc::schema::{
     ColumnSchema, Key, ObservedColumns, Resolved, SchemaHistory, TableSchema,
 };
 use highwater_cdc::source::{Name as _, Output};
-use highwater_cdc::{Op, Origin};
+use highwater_cdc::{Op, Origin, has_dropped_column};
 use highwater_connector::{Position, TableDescription, TableIdentity};
 use tiberius::ColumnData;
 

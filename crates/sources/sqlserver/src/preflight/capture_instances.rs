@@ -8,8 +8,7 @@
 //! it has all of that one's selected columns, and more. `age` is greater for the newer instance. An
 //! instance *has begun* at an LSN if it has the changes from there on.
 
-use highwater_connector::remedy::Action;
-use highwater_connector::remedy::internal::DISCARDS;
+use highwater_connector::remedy::{Action, DISCARDS};
 use highwater_connector::{Finding, Severity};
 
 use super::advice;

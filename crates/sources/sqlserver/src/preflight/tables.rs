@@ -1,8 +1,7 @@
 //! Compares the configuration with the tables and their capture instances.
 
 use highwater_cdc::filter::work_table_notice;
-use highwater_cdc::source::Name as _;
-use highwater_cdc::source::internal::{CodedWarning, warning_code};
+use highwater_cdc::source::{CodedWarning, Name as _, warning_code};
 use highwater_connector::definitions::NOT_CAPTURED;
 use highwater_connector::{ConnectorError, Finding, Severity};
 

@@ -9,10 +9,9 @@ use std::time::Duration;
 
 use highwater_cdc::debezium::{Options, SKIP_UNCHANGED};
 use highwater_cdc::filter::{Engine, NameFilter, WorkTable};
-use highwater_cdc::internal::ListedTables;
 use highwater_cdc::schema::{ColumnSchema, LogicalType, new_id};
-use highwater_cdc::settings as shared;
 use highwater_cdc::source::{Dialect, Name as _, SourceSettings, name_filter};
+use highwater_cdc::{ListedTables, settings as shared};
 use highwater_connector::{Config, Problem, RECOVERY_POLICY, TableDescription, Topics};
 use jiff::tz::TimeZone;
 use tiberius::{AuthMethod, EncryptionLevel};

@@ -13,11 +13,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_cdc::internal::ReadReason;
 use highwater_cdc::repair::Repair;
 use highwater_cdc::source::{Cleanup, Job, Stamp, TableRead, before_first_row};
 use highwater_cdc::task::now_us;
-use highwater_cdc::{Op, SnapshotMark};
+use highwater_cdc::{Op, ReadReason, SnapshotMark};
 use highwater_connector::{Position, SourceOffset, SourceRecord};
 
 use crate::catalog::history;

@@ -5,8 +5,7 @@ mod recovery;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_cdc::source::internal::warning_code;
-use highwater_cdc::source::{Context, SnapshotMode};
+use highwater_cdc::source::{Context, SnapshotMode, warning_code};
 use highwater_connector::{ConnectorError, SourceOffset};
 
 use crate::catalog::{history, user_tables};

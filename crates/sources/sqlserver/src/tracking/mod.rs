@@ -10,8 +10,9 @@ mod switches;
 use std::sync::Arc;
 
 use highwater_cdc::settings::ChangeHandling;
-use highwater_cdc::source::internal::{CodedWarning, warning_code};
-use highwater_cdc::source::{Job, Name as _, Outcome, StoredOffset as _};
+use highwater_cdc::source::{
+    CodedWarning, Job, Name as _, Outcome, StoredOffset as _, warning_code,
+};
 use highwater_connector::Severity;
 
 use crate::catalog::instances::{

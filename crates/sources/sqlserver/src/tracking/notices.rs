@@ -16,8 +16,7 @@ use highwater_cdc::settings::ChangeHandling;
 use highwater_cdc::source::{Job, NoRow, StoredOffset as _, TableJobs};
 use highwater_cdc::task::now_us;
 use highwater_cdc::{Op, Origin};
-use highwater_connector::remedy::Action;
-use highwater_connector::remedy::internal::DISCARDS;
+use highwater_connector::remedy::{Action, DISCARDS};
 use highwater_connector::{ConnectorError, ErrorKind, TableDescription};
 
 use super::state::{Cursor, JobId};

@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_cdc::source::Name as _;
-use highwater_cdc::source::internal::warning_code;
+use highwater_cdc::source::{Name as _, warning_code};
 
 use crate::catalog::user_tables;
 use crate::error::Result;

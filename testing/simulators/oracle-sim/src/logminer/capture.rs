@@ -225,11 +225,12 @@ impl Session for SimSession {
     ) -> Result<Option<highwater_oracle::TableStorage>, SessionError> {
         let Some(layout) = self.stored_layout(table)? else { return Ok(None) };
 
-        let mut storage = highwater_oracle::TableStorage::default();
-        storage.positions = layout.stored_names();
-        storage.charset = "AL32UTF8".to_owned();
-        storage.national_charset = "AL16UTF16".to_owned();
-        storage.time_zone = "+00:00".to_owned();
+        let storage = highwater_oracle::TableStorage {
+            positions: layout.stored_names(),
+            charset: "AL32UTF8".to_owned(),
+            national_charset: "AL16UTF16".to_owned(),
+            time_zone: "+00:00".to_owned(),
+        };
         Ok(Some(storage))
     }
 
@@ -241,9 +242,11 @@ impl Session for SimSession {
         let positions = layout.stored_names();
         let guard = layout.guard_position().and_then(|at| positions.get(&(at as u32)));
 
-        let mut defaults = ColumnDefaults::default();
-        defaults.columns = layout.columns.iter().map(|column| column.name.clone()).collect();
-        defaults.defaulted = layout.names(|column| column.has_default);
+        let mut defaults = ColumnDefaults {
+            columns: layout.columns.iter().map(|column| column.name.clone()).collect(),
+            defaulted: layout.names(|column| column.has_default),
+            ..Default::default()
+        };
         defaults.set_guards(&Vec::from_iter(guard.cloned()), &positions);
         Ok(Some(defaults))
     }

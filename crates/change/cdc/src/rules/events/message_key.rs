@@ -16,7 +16,7 @@ use super::simple::SimpleTable;
 use crate::decode::{ChangeEvent, Operation};
 use crate::rules::Lineage;
 use crate::rules::shape::TableShape;
-use crate::schema::internal::{is_excluded, may_be_left_out};
+use crate::schema::{is_excluded, may_be_left_out};
 
 /// The sink setting that has the JSON of [`MessageKeys`].
 pub const MESSAGE_KEY: &str = "message.key";

@@ -199,7 +199,6 @@ impl Lineage {
     }
 
     /// Returns the newest description of each table that has neither been dropped nor replaced.
-    #[doc(hidden)]
     pub fn existing(&self) -> impl Iterator<Item = &TableDescription> {
         self.newest_by_name.values().map(|version| &*version.description).filter(|table| {
             let newest = table.identity.id.as_ref().and_then(|id| self.newest(id));

@@ -20,7 +20,6 @@ use crate::columns::copies::original_tables;
 use crate::generated::Inputs;
 
 /// The qualified names of the tables whose rows a table may hold.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct Originals {
     /// The tables from which it inherits, and those that it resembles in both name and columns.
@@ -45,7 +44,6 @@ impl Originals {
 impl Lineage {
     /// Returns the originals of a table version. They are part of its
     /// [`Aliases::tables`](super::Aliases).
-    #[doc(hidden)]
     pub fn originals(&self, key: &TableKey) -> Originals {
         self.versions.get(key).map(|version| self.originals_of(version)).unwrap_or_default()
     }

@@ -8,7 +8,6 @@ use crate::direct::cells::rows_of;
 
 impl TableShape {
     /// Returns the destination's names of those `offered` columns that it receives.
-    #[doc(hidden)]
     pub fn cell_names(&self, offered: &[String]) -> Vec<String> {
         let target = |name: &String| self.columns[self.position(name)?].target.clone();
         offered.iter().filter_map(target).collect()
@@ -19,7 +18,6 @@ impl TableShape {
     ///
     /// # Errors
     /// If the rules cannot be applied to a row.
-    #[doc(hidden)]
     pub fn apply_to_cells(&self, offered: &[String], batch: &[u8]) -> Result<Bytes, ShapeError> {
         // For each offered column, its index in the table's description.
         let positions: Vec<_> = offered.iter().map(|name| self.position(name)).collect();

@@ -325,7 +325,6 @@ fn only_table<'a>(
 
 impl SourceCatalog {
     /// Returns a table as its source would describe it, without the columns that the source excludes.
-    #[doc(hidden)]
     pub fn description(&self, name: &str) -> Option<TableDescription> {
         let mut table = describe(self, name, self.tables.get(name)?);
         let hidden = &table.identity.hidden;

@@ -10,7 +10,7 @@ use highwater_connector::{ColumnStates, JsonScanner, KeyAction};
 use super::definition::REREAD;
 use super::error::ShapeError;
 use super::table::TableShape;
-use crate::apply::internal::EnvelopeRows;
+use crate::apply::EnvelopeRows;
 use crate::decode::{ChangeEvent, Image, Operation};
 use crate::rules::events::FilterTransition;
 

@@ -9,8 +9,7 @@ use super::error::{ShapeError, ShapeRule};
 use super::record::{is_cascade_only, without_statements};
 use super::spec::DestinationShape;
 use super::table::TableShape;
-use crate::decode::internal::JournalField;
-use crate::decode::{ChangeEvent, Operation};
+use crate::decode::{ChangeEvent, JournalField, Operation};
 use crate::rules::{Aliases, Lineage};
 
 /// The result of shaping one record for a destination.

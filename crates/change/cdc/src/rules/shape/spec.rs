@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::error::{ShapeError, ShapeRule};
 use super::mask::MaskSpec;
 use super::parser::RowCondition;
-use crate::decode::internal::JournalField;
+use crate::decode::JournalField;
 use crate::rules::reviewed::{EVERY_TABLE, NewNames, ReviewedNames};
 use crate::schema::new_id;
 

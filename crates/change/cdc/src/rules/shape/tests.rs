@@ -6,7 +6,7 @@ use highwater_connector::{Column, Dialect, LogRecord, TableDescription, TopicPar
 use serde_json::{Value, json};
 
 use super::*;
-use crate::apply::internal::{EnvelopePatterns, EnvelopeRows};
+use crate::apply::{EnvelopePatterns, EnvelopeRows};
 use crate::decode::{ChangeEvent, Operation};
 use crate::generated::Inputs;
 use crate::rules::{Lineage, SourceCatalog, SourceColumn};

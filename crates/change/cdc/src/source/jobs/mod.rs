@@ -151,7 +151,6 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
     }
 
     /// Queues a baseline of a table for each sink that has missed its direct copy.
-    #[doc(hidden)]
     pub fn queue_missed_copy(&mut self, name: &N, sinks: &[String]) {
         for sink in sinks {
             tracing::warn!("sink {sink} has missed the direct copy of {name}, and gets a baseline");

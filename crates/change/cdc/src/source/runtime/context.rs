@@ -16,8 +16,7 @@ use super::task::{LoopMessage, TaskLinks};
 use super::{DatabaseSource, State, StoredOffset as _};
 use crate::schema::TableSchema;
 use crate::settings::{signals_topic, state_topic};
-use crate::source::internal::CodedWarning;
-use crate::source::{Jobs, Output, Result, SourceSettings, Stamp, Status, Warnings};
+use crate::source::{CodedWarning, Jobs, Output, Result, SourceSettings, Stamp, Status, Warnings};
 use crate::task::journal::StoredRecords;
 use crate::task::vanished::Search;
 use crate::task::{Background, Signals, topic_end};
@@ -296,7 +295,6 @@ impl<S: DatabaseSource> Context<S> {
     ///
     /// # Errors
     /// When the task was stopped.
-    #[doc(hidden)]
     pub async fn checkpoint_records(&mut self) -> Result<()> {
         self.request_store().await.map(drop)
     }

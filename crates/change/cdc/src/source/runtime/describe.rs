@@ -9,7 +9,7 @@ use crate::generated::Inputs;
 use crate::schema::described_types::DescribedTypes;
 use crate::schema::{ColumnSchema, Key, LogicalType, ObservedColumns, SchemaChange, TableSchema};
 use crate::settings::ChangeHandling;
-use crate::source::internal::warning_code::RULE_OUTDATED;
+use crate::source::warning_code::RULE_OUTDATED;
 use crate::source::{Job, Name as _, Result};
 
 /// The warning category for columns that stay hidden because a rule matches their former name.

@@ -8,15 +8,15 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use highwater_api::cutover::{CutoverState, StayingDestination};
 use highwater_api::lifecycle::PipelineStatus;
-use highwater_cdc::schema::internal::HANDOVER_KEY;
+use highwater_cdc::schema::HANDOVER_KEY;
 use highwater_connector::{SourceObject, SourceOffset};
 use highwater_pipeline_traits::connector::{Connector, PASSWORD, adopts_position};
 use highwater_pipeline_traits::endpoint::{Endpoint, READ_WRITE_OPTION, invalid_url};
 use highwater_pipeline_traits::error::{CommandError, Exit, listed};
-use highwater_pipeline_traits::internal::{Client, ConnectorState};
 use highwater_pipeline_traits::kind::{CutoverLog, Kinds, Settings, setting};
 use highwater_pipeline_traits::server::{Server, fetch, post};
 use highwater_pipeline_traits::text::safe;
+use highwater_pipeline_traits::{Client, ConnectorState};
 use highwater_verify::Engine;
 use serde_json::json;
 

@@ -11,18 +11,17 @@ mod readers;
 mod renames;
 mod survey;
 
-use highwater_api::build;
 use highwater_api::cutover::StayingDestination;
 use highwater_connector::SourceObject;
+use highwater_pipeline_traits::Client;
 use highwater_pipeline_traits::connector::{Connector, Pipeline};
 use highwater_pipeline_traits::endpoint::Endpoint;
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::internal::Client;
 use highwater_pipeline_traits::kind::{
     CutoverLog, Difference, Impact, Kinds, Marker, Relocation, refused,
 };
 use highwater_pipeline_traits::remedy::RETRY;
-use highwater_pipeline_traits::selection::internal::{versions, with_present_names};
+use highwater_pipeline_traits::selection::{versions, with_present_names};
 use highwater_pipeline_traits::server::{Server, url_flag};
 use highwater_pipeline_traits::text::{safe, shell_word};
 use serde_json::json;
@@ -270,7 +269,7 @@ fn add_source(relocation: &mut Relocation, source: &str, readers: &[TrailReader]
     relocation.sources.push(source.to_owned());
     for TrailReader { name, obstacle, lacking, .. } in readers {
         let Some(cause) = obstacle.clone() else { continue };
-        let mut staying = build!(StayingDestination { name: name.clone(), cause });
+        let mut staying = StayingDestination { name: name.clone(), cause, ..Default::default() };
         if json!([&*relocation, lacking]).to_string().len() <= MAX_STORED_BYTES {
             staying.lacking.clone_from(lacking);
         }

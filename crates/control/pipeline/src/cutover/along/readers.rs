@@ -6,9 +6,9 @@ use highwater_api::lifecycle::PipelineStatus;
 use highwater_cdc::rules::shape;
 use highwater_pipeline_traits::connector::Connector;
 use highwater_pipeline_traits::error::Exit;
-use highwater_pipeline_traits::internal::{Client, TopicUser};
 use highwater_pipeline_traits::kind::{Settings, setting};
 use highwater_pipeline_traits::server::{Server, fetch};
+use highwater_pipeline_traits::{Client, TopicUser};
 
 use super::Result;
 use crate::model::pipeline::attributes;

@@ -10,14 +10,14 @@ use highwater_connector::TableDescription;
 use highwater_pipeline_traits::connector::{Connector, PASSWORD, Pipeline, adopts_position};
 use highwater_pipeline_traits::endpoint::Endpoint;
 use highwater_pipeline_traits::error::{CommandError, Exit};
-use highwater_pipeline_traits::internal::Client;
 use highwater_pipeline_traits::kind::{Kinds, Settings};
-use highwater_pipeline_traits::remedy;
 use highwater_pipeline_traits::remedy::RETRY;
-use highwater_pipeline_traits::selection::internal::{versions, with_present_names};
-use highwater_pipeline_traits::selection::{Narrowing, qualified, selected};
+use highwater_pipeline_traits::selection::{
+    Narrowing, qualified, selected, versions, with_present_names,
+};
 use highwater_pipeline_traits::server::findings::prerequisites_of;
 use highwater_pipeline_traits::server::{configs, decode, own_path, post};
+use highwater_pipeline_traits::{Client, remedy};
 use highwater_verify::{Engine, TargetNames};
 use serde_json::json;
 

@@ -15,7 +15,7 @@ use std::time::Duration;
 use highwater_api::lifecycle::{FileRequest, Phase, PipelinePlan, PlanState};
 use highwater_pipeline_traits::connector::PASSWORD;
 use highwater_pipeline_traits::endpoint::STATEMENT_TIMEOUT;
-use highwater_pipeline_traits::selection::internal::versions;
+use highwater_pipeline_traits::selection::versions;
 use highwater_verify::Listed;
 use tokio::time::{Instant, timeout_at};
 

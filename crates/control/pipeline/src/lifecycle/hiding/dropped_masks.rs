@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use highwater_cdc::rules::shape::MaskSpec;
-use highwater_pipeline_traits::selection::internal::versions;
+use highwater_pipeline_traits::selection::versions;
 use tokio::time::timeout;
 
 use crate::file::PipelineSpec;

@@ -6,7 +6,7 @@
 //! A description is one version of a table's columns, as the source has recorded it. A barrier waits until the
 //! source has read everything that was committed before it, so the descriptions then show every drop.
 
-use highwater_pipeline_traits::selection::internal::versions;
+use highwater_pipeline_traits::selection::versions;
 use tokio::time::timeout;
 
 use super::captured_columns;

@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use highwater_cdc::decode::internal::JournalField;
-use highwater_cdc::rules::internal::{EVERY_TABLE, ReviewedTable, ShapeReview};
+use highwater_cdc::decode::JournalField;
 use highwater_cdc::rules::shape::{
     DestinationShape, MaskSpec, ShapeError, ShapedColumn, TableShape,
 };
-use highwater_cdc::rules::{Lineage, SourceCatalog, SourceColumn};
+use highwater_cdc::rules::{
+    EVERY_TABLE, Lineage, ReviewedTable, ShapeReview, SourceCatalog, SourceColumn,
+};
 use highwater_connector::TableDescription;
 use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::kind::{SchemaLevel, Settings};

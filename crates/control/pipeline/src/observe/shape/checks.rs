@@ -10,7 +10,7 @@ use highwater_connector::definitions::Detail;
 use highwater_pipeline_traits::endpoint::STATEMENT_TIMEOUT;
 use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::kind::{SchemaLevel, Settings};
-use highwater_pipeline_traits::selection::internal::{versions, with_present_names};
+use highwater_pipeline_traits::selection::{versions, with_present_names};
 use highwater_pipeline_traits::text::safe;
 use serde_json::json;
 

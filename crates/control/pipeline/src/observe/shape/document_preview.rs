@@ -7,11 +7,10 @@
 
 use std::collections::BTreeMap;
 
-use highwater_api::build;
 use highwater_api::lifecycle::TablePreview;
 use highwater_connector::name_parts;
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::kind::internal::{OutlineMember, referenced_columns};
+use highwater_pipeline_traits::kind::{OutlineMember, referenced_columns};
 use highwater_pipeline_traits::selection::qualified;
 use highwater_verify::{Database, Engine, TableName};
 use serde_json::{Map, Value};
@@ -34,12 +33,12 @@ pub(super) async fn preview_document(
         rows.push(vec![Some(document(source, view, table, row, members).await?.to_string())]);
     }
 
-    Ok(build!(TablePreview {
+    Ok(TablePreview {
         destination: destination.to_owned(),
         table: view.sent_name(table),
         columns: vec!["document".to_owned()],
-        rows
-    }))
+        rows,
+    })
 }
 
 /// Returns a row with a sample of each member's rows. It has only the values that may be shown.

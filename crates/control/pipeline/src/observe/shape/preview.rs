@@ -2,15 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use highwater_api::build;
 use highwater_api::lifecycle::TablePreview;
 use highwater_cdc::rules::SourceColumn;
 use highwater_cdc::rules::shape::TableShape;
 use highwater_connector::name_parts;
 use highwater_pipeline_traits::endpoint::STATEMENT_TIMEOUT;
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::kind::internal::{DOCUMENTS, DocumentOutline};
-use highwater_pipeline_traits::kind::{Settings, setting};
+use highwater_pipeline_traits::kind::{DOCUMENTS, DocumentOutline, Settings, setting};
 use highwater_pipeline_traits::text::cut;
 use highwater_verify::{Database, Engine};
 
@@ -126,12 +124,12 @@ async fn preview_table(
     let sampled = sample(source, view, table, "TRUE").await?;
     let rows = sampled.into_iter().map(|row| row.into_iter().map(|cell| cell.shown).collect());
 
-    Ok(build!(TablePreview {
+    Ok(TablePreview {
         destination: key.to_owned(),
         table: target_name(table, shape.as_ref()),
         columns: sent.iter().map(|column| column.name.to_owned()).collect(),
-        rows: rows.collect()
-    }))
+        rows: rows.collect(),
+    })
 }
 
 /// Reads a few of the rows that meet both an SQL `condition` and the destination's own.

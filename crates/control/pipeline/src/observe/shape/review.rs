@@ -11,13 +11,13 @@
 
 use std::collections::BTreeSet;
 
-use highwater_cdc::decode::internal::JournalField;
+use highwater_cdc::decode::JournalField;
 use highwater_cdc::rules::SourceCatalog;
 use highwater_cdc::rules::shape::DestinationShape;
 use highwater_connector::TableDescription;
 use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::kind::Settings;
-use highwater_pipeline_traits::selection::internal::versions;
+use highwater_pipeline_traits::selection::versions;
 
 use super::binding::{DestinationView, KnownTables};
 use super::checks::{ANY_KEY, earlier_shape};

@@ -5,8 +5,9 @@
 use std::collections::BTreeMap;
 
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::kind::internal::{DOCUMENTS, DocumentOutline, names_table};
-use highwater_pipeline_traits::kind::{Kinds, Naming, setting};
+use highwater_pipeline_traits::kind::{
+    DOCUMENTS, DocumentOutline, Kinds, Naming, names_table, setting,
+};
 use serde_json::json;
 
 use crate::file::PipelineSpec;

@@ -13,10 +13,8 @@
 use std::collections::BTreeSet;
 
 use highwater_api::lifecycle::{Effect, PlanStep};
-use highwater_cdc::filter::internal::ColumnList;
-use highwater_cdc::internal::{
-    DROPPED_EXCLUSIONS, DescribedDrops, DroppedExclusions, WithheldPart,
-};
+use highwater_cdc::filter::ColumnList;
+use highwater_cdc::{DROPPED_EXCLUSIONS, DescribedDrops, DroppedExclusions, WithheldPart};
 use highwater_connector::{Config, TableDescription};
 use highwater_pipeline_traits::kind::{Settings, setting};
 use highwater_pipeline_traits::selection::Narrowing;

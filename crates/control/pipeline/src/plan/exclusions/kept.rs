@@ -12,7 +12,7 @@
 //! names (`has_ended`) is put back into the parsed file by `restore`. A `Spelling` converts entries
 //! to the patterns of one kind of source.
 
-use highwater_cdc::internal::{DescribedDrops, WithheldPart};
+use highwater_cdc::{DescribedDrops, WithheldPart};
 use highwater_connector::TableDescription;
 use highwater_pipeline_traits::kind::Settings;
 use serde_json::Value;

@@ -6,8 +6,7 @@ pub(crate) mod kept;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_cdc::filter::Patterns;
-use highwater_cdc::filter::internal::as_required;
+use highwater_cdc::filter::{Patterns, as_required};
 use highwater_cdc::rules::Masks;
 use highwater_connector::patterns;
 use highwater_pipeline_traits::kind::{Settings, setting};

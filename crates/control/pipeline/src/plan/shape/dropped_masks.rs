@@ -8,8 +8,8 @@
 
 use std::collections::BTreeSet;
 
-use highwater_cdc::internal::{DescribedDrops, WithheldPart};
 use highwater_cdc::rules::shape::{ShapeSpec, TableShapeSpec};
+use highwater_cdc::{DescribedDrops, WithheldPart};
 use highwater_connector::TableDescription;
 
 use crate::file::shape::may_be_same_table;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use highwater_api::lifecycle::{Effect, PlanStep};
-use highwater_cdc::rules::internal::{EVERY_TABLE, NewNames};
 use highwater_cdc::rules::shape::{RowCondition, ShapeSpec, TableShapeSpec};
+use highwater_cdc::rules::{EVERY_TABLE, NewNames};
 use highwater_pipeline_traits::kind::Settings;
 
 use super::settings::{has_other_mask_key, stored_shape};

@@ -1,6 +1,6 @@
 //! Converts between a part's rules and its stored settings.
 
-use highwater_cdc::rules::internal::ReviewedNames;
+use highwater_cdc::rules::ReviewedNames;
 use highwater_cdc::rules::shape::{MASK_KEY, MASK_KEY_ID, SETTING, ShapeSpec, mask_key_id};
 use highwater_connector::name_parts;
 use highwater_pipeline_traits::kind::{Settings, setting};

@@ -2,7 +2,7 @@
 //!
 //! A "list" here is a [`ColumnList`]: one such item, which excludes all but the named columns of a table.
 
-use highwater_cdc::filter::internal::ColumnList;
+use highwater_cdc::filter::ColumnList;
 use highwater_cdc::rules::shape::ShapeSpec;
 use highwater_connector::{name_parts, patterns};
 use highwater_pipeline_traits::kind::{Settings, setting};

@@ -3,11 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
-use highwater_api::build;
 use highwater_connector::Problem;
 use highwater_pipeline::lifecycle::{Platform, StoredConnector};
-use highwater_pipeline_traits::internal::{GroupReads, LogInspector, TopicClaims, TopicEvidence};
 use highwater_pipeline_traits::kind::Settings;
+use highwater_pipeline_traits::{GroupReads, LogInspector, TopicClaims, TopicEvidence};
 use serde_json::Value;
 
 use super::{Result, Stored, World};
@@ -17,14 +16,15 @@ impl Platform for World {
     fn connectors(&self) -> Vec<StoredConnector> {
         let connector = |(name, stored): (&String, &Stored)| {
             let config: Settings = serde_json::from_value(stored.config.clone()).unwrap();
-            build!(StoredConnector {
+            StoredConnector {
                 name: name.clone(),
                 is_source: !config.contains_key("topics"),
                 class: config["connector.class"].clone(),
                 state: if stored.is_running { "RUNNING" } else { "STOPPED" }.to_owned(),
                 shown: config.clone(),
                 config,
-            })
+                ..Default::default()
+            }
         };
         self.state().connectors.iter().map(connector).collect()
     }

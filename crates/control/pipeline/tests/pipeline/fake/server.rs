@@ -1,7 +1,6 @@
 //! The routes that the operations use. Any other request fails the test.
 
 use async_trait::async_trait;
-use highwater_api::build;
 use highwater_api::delivery::Attempt;
 use highwater_api::edits::EditPlan;
 use highwater_api::overview::ServerOverview;
@@ -168,7 +167,10 @@ impl State {
             ("POST", ["pipelines", "cutovers"] | ["pipelines", _, "cutover"]) => body.clone(),
             ("GET", ["overview", "granted"]) => json!(ServerOverview::default()),
             ("GET", ["topics"]) => {
-                let topics = self.topics.iter().map(|it| build!(ListedTopic { name: it.clone() }));
+                let topics = self
+                    .topics
+                    .iter()
+                    .map(|it| ListedTopic { name: it.clone(), ..Default::default() });
                 json!({ "topics": Vec::from_iter(topics) })
             }
             ("GET", ["topics", topic, "records"]) => self.first_record(topic, query),

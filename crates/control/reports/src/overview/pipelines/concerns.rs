@@ -2,22 +2,20 @@
 //! `condition` combines them. No I/O.
 
 use highwater_api::audit::{AuditOverview, AuditState};
-use highwater_api::build;
 use highwater_api::overview::{
     Concern, ConcernKind, Condition, ConnectorHealth, ConnectorKind, ConnectorOverview, Hold,
 };
 use highwater_api::problem::ErrorObject;
 use highwater_api::streams::StreamStatus;
 use highwater_api::warnings::WarningDetails;
-use highwater_connector::remedy::Action;
-use highwater_connector::remedy::internal::Advice;
+use highwater_connector::remedy::{Action, Advice};
 
 use crate::file_terms::Wording;
 
 /// Creates a concern. It needs attention unless the pipeline runs, or was paused on request.
 pub(super) fn concern(kind: ConcernKind, condition: Condition, sentence: String) -> Concern {
     let needs_attention = !matches!(condition, Condition::Running | Condition::Paused);
-    build!(Concern { kind, condition, needs_attention, sentence })
+    Concern { kind, condition, needs_attention, sentence, ..Default::default() }
 }
 
 /// Returns the worst condition that these concerns cause.
@@ -61,7 +59,8 @@ pub(super) fn stream_concerns(entry: &StreamStatus) -> Vec<Concern> {
     }
     let warnings = entry.warnings.iter().flatten().map(|text| {
         let details = entry.warning_details.iter().find(|it| it.text == *text).cloned();
-        let details = details.unwrap_or_else(|| build!(WarningDetails { text: text.clone() }));
+        let details =
+            details.unwrap_or_else(|| WarningDetails { text: text.clone(), ..Default::default() });
         print_warning(details, Wording::Commands)
     });
     let (acknowledged, open) = warnings.partition(|it| it.acknowledged);

@@ -8,8 +8,7 @@ use highwater_api::lifecycle::Phase;
 use highwater_api::overview::{
     Concern, ConcernKind, Condition, ConnectorHealth, Origin, PipelineOverview, Step, StepKind,
 };
-use highwater_connector::remedy::Action;
-use highwater_connector::remedy::internal::Advice;
+use highwater_connector::remedy::{Action, Advice};
 use highwater_pipeline_traits::text::shell_word;
 
 use super::concerns::{concern, worst};

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_api::cutover::{CutoverState, Promotion};
 use highwater_api::lifecycle::{Phase, PlanStep};
-use highwater_worker::internal::FileProblem;
+use highwater_worker::FileProblem;
 use serde::Deserialize;
 use serde_json::Value;
 

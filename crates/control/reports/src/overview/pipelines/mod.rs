@@ -17,13 +17,11 @@ mod wiring;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_api::build;
 use highwater_api::overview::{
     Concern, Condition, ConnectorOverview, Origin, PipelineOverview, Step,
 };
 use highwater_api::streams::StreamStatus;
-use highwater_worker::ConnectorTopics;
-use highwater_worker::internal::FileProblem;
+use highwater_worker::{ConnectorTopics, FileProblem};
 
 pub(super) use concerns::connector_concerns;
 use condition::{PipelineEvidence, judge};
@@ -180,7 +178,13 @@ fn add_files(
 
 fn without_steps(id: String) -> PipelineOverview {
     let routing = "topics".to_owned();
-    build!(PipelineOverview { id, origin: Origin::Missing, interrupted: true, routing })
+    PipelineOverview {
+        id,
+        origin: Origin::Missing,
+        interrupted: true,
+        routing,
+        ..Default::default()
+    }
 }
 
 /// Returns a pipeline's steps and topics, without its condition.
@@ -200,7 +204,7 @@ fn describe(wired: Wired<'_>, parts: &Parts<'_>) -> PipelineOverview {
         Origin::Gone | Origin::Missing => true,
         _ => false,
     };
-    build!(PipelineOverview {
+    PipelineOverview {
         id: id.unwrap_or_default(),
         name,
         origin,
@@ -211,7 +215,8 @@ fn describe(wired: Wired<'_>, parts: &Parts<'_>) -> PipelineOverview {
         bytes: sizes.reduce(u64::saturating_add).map(|bytes| bytes.to_string()),
         topics: shown.into_iter().map(str::to_owned).collect(),
         readers,
-    })
+        ..Default::default()
+    }
 }
 
 /// Determines where a pipeline's records come from.

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use highwater_api::build;
 use highwater_api::overview::{
     Concern, Condition, ConnectorHealth, ConnectorKind, ConnectorOverview, Step, StepKind,
 };
@@ -29,7 +28,7 @@ pub(crate) struct GroupProgress {
 pub(super) fn connector_step(entry: &ConnectorOverview, concerns: &[Concern]) -> Step {
     // The states up to `Paused` are problems of their own, which are shown instead of a defect.
     let defect = if entry.state > ConnectorHealth::Paused { defects(entry).next() } else { None };
-    build!(Step {
+    Step {
         kind: if entry.kind == ConnectorKind::Sink { StepKind::Sink } else { StepKind::Source },
         name: entry.name.clone(),
         state: entry.state.to_string(),
@@ -37,8 +36,9 @@ pub(super) fn connector_step(entry: &ConnectorOverview, concerns: &[Concern]) ->
         defect: defect.map(|it| it.name().to_owned()),
         rate: entry.rate,
         lag_seconds: entry.lag_seconds,
-        lag_records: entry.lag_records.clone()
-    })
+        lag_records: entry.lag_records.clone(),
+        ..Default::default()
+    }
 }
 
 /// Converts an entry of the overview's `streams`. The lag is that of the slowest client.
@@ -51,30 +51,32 @@ pub(super) fn stream_step(entry: &StreamStatus, concerns: &[Concern]) -> Step {
         Some(Some(false)) => "connected",
         _ => "unknown",
     };
-    build!(Step {
+    Step {
         kind: StepKind::Stream,
         name: entry.name.clone(),
         state: state.to_owned(),
         condition: worst(concerns),
         rate: entry.rate.flatten().filter(|_| clients > 0),
         lag_records: entry.largest_lag().map(str::to_owned),
-        clients: entry.connections
-    })
+        clients: entry.connections,
+        ..Default::default()
+    }
 }
 
 /// Converts a group, with the sums over the topics that it reads in one pipeline.
 pub(super) fn group_step(group: &Group, topics: &[&str]) -> Step {
     let progress = || topics.iter().filter_map(|topic| group.topics.get(*topic));
     let state = if group.members > 0 { "connected" } else { "no members" };
-    build!(Step {
+    Step {
         kind: StepKind::Group,
         name: group.name.clone(),
         state: state.to_owned(),
         condition: Condition::Running,
         rate: progress().map(|it| it.rate).sum(),
         lag_records: Some(progress().map(|it| it.lag).fold(0, u64::saturating_add).to_string()),
-        clients: Some(group.members)
-    })
+        clients: Some(group.members),
+        ..Default::default()
+    }
 }
 
 /// Returns whether a step has stopped delivering records.

@@ -1,7 +1,6 @@
 use std::collections::BTreeMap;
 
 use highwater_api::audit::AuditOverview;
-use highwater_api::build;
 use highwater_api::overview::{ConnectorHealth as State, ConnectorOverview};
 use highwater_api::streams::StreamStatus;
 use highwater_connector::Routing;
@@ -30,7 +29,12 @@ struct Server {
 
 impl Server {
     fn add(&mut self, kind: &str, name: &str, state: State, topics: ConnectorTopics) {
-        let entry = build!(ConnectorOverview { name: name.to_owned(), kind: kind.into(), state });
+        let entry = ConnectorOverview {
+            name: name.to_owned(),
+            kind: kind.into(),
+            state,
+            ..Default::default()
+        };
         self.connectors.push(Declared { entry, topics });
     }
 
@@ -76,7 +80,7 @@ impl Server {
 }
 
 fn feed(topic: &str) -> StreamStatus {
-    build!(StreamStatus { name: "feed".to_owned(), topic: Some(topic.to_owned()) })
+    StreamStatus { name: "feed".to_owned(), topic: Some(topic.to_owned()), ..Default::default() }
 }
 
 fn trail(name: &str) -> Routing {
@@ -233,10 +237,10 @@ fn only_a_pause_of_the_whole_pipeline_needs_nobody() {
 #[test]
 fn a_first_audit_is_healthy_while_it_advances() {
     for (audit, expected) in [
-        (build!(AuditOverview { unchecked: 3 }), "running"),
-        (build!(AuditOverview { unchecked: 3, stalled: true }), "degraded!"),
-        (build!(AuditOverview { unchecked: 1, uncopied: 1 }), "degraded!"),
-        (build!(AuditOverview { different: 1 }), "degraded!"),
+        (AuditOverview { unchecked: 3, ..Default::default() }, "running"),
+        (AuditOverview { unchecked: 3, stalled: true, ..Default::default() }, "degraded!"),
+        (AuditOverview { unchecked: 1, uncopied: 1, ..Default::default() }, "degraded!"),
+        (AuditOverview { different: 1, ..Default::default() }, "degraded!"),
     ] {
         assert_eq!(judged(|it| it.connectors[1].entry.audit = Some(audit)), expected);
     }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_pipeline_traits::internal::{SourceTopics, topics_read};
+use highwater_pipeline_traits::{SourceTopics, topics_read};
 use highwater_worker::ConnectorTopics;
 
 /// A topic of the embedded log.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use highwater_api::overview::{Step, StepKind};
 use highwater_connector::Routing;
-use highwater_pipeline_traits::internal::TopicWriters;
+use highwater_pipeline_traits::TopicWriters;
 
 use super::step::{Group, group_step};
 use super::topics::{self, Names, Stored};

@@ -15,7 +15,6 @@ const TOLERATED_LAG: i128 = 100;
 impl Database {
     /// Plans to put each counter `margin` values ahead of the one in `source`. A sequence is left
     /// alone until half of that lead is used.
-    #[doc(hidden)]
     pub async fn counter_leads(
         &mut self,
         source: &mut Self,
@@ -42,7 +41,6 @@ impl Database {
 
     /// Returns the statements that put the counters which are ahead back to the values in `source`.
     /// Leaves out those that tables outside `scope` may use.
-    #[doc(hidden)]
     pub async fn counter_rewinds(
         &mut self,
         source: &mut Self,
@@ -78,7 +76,6 @@ impl Database {
 
     /// Plans to advance each counter of `tables`, or of no table, past its columns' values and by up
     /// to `margin` more.
-    #[doc(hidden)]
     pub async fn sequence_skips(
         &mut self,
         tables: &[TableName],

@@ -12,9 +12,9 @@ use std::sync::Arc;
 
 use highwater_cdc::decode::ChangeEvent;
 use highwater_cdc::direct::Rows;
-use highwater_cdc::internal::{CellReader, InvalidCells};
+use highwater_cdc::{CellReader, InvalidCells};
 use highwater_connector::{ConnectorError, Dialect, LogRecord};
-use highwater_sink_task::internal::{Receipt, RowStream, Sequel, TableOffer, TakenOffer};
+use highwater_sink_task::{Receipt, RowStream, Sequel, TableOffer, TakenOffer};
 use tokio::sync::oneshot;
 
 use super::{Applier, Change, Defect, Layout, Mirror, Result};

@@ -7,7 +7,7 @@ use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use highwater_connector::SourceBarrier;
-use highwater_keyed_sink::internal::RequestPace;
+use highwater_keyed_sink::RequestPace;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
@@ -187,8 +187,7 @@ impl Applier {
         let trail = self.trail();
         let (answer, answers) = mpsc::channel();
         // Without a source on this cluster, only the records themselves show what is missing.
-        let mut fallback = SourceBarrier::default();
-        fallback.replaces_rows = true;
+        let fallback = SourceBarrier { replaces_rows: true, ..Default::default() };
         let task = self.runtime.spawn(async move {
             loop {
                 match context.source_barrier(&trail).await {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use highwater_sink_task::internal::{KeptRows, Removal, ReplacingRead, review};
+use highwater_sink_task::{KeptRows, Removal, ReplacingRead, review};
 
 use super::{Applier, Change};
 use crate::sink::checkpoint::Defect;

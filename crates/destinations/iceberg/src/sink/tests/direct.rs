@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use highwater_cdc::internal::DirectOutcome;
+use highwater_cdc::DirectOutcome;
 use serde_json::json;
 
 use super::pipeline::TestPipeline;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use bytes::Bytes;
 use highwater_cdc::direct::{self, Rows};
-use highwater_cdc::internal::{DirectOutcome, DirectReport, DirectSinks};
+use highwater_cdc::{DirectOutcome, DirectReport, DirectSinks};
 use highwater_connector::{
     Column, ConnectorError, Generation, HW_HEADER, Hw, LogRecord, Receipt, SinkContext, SinkRecord,
     SinkTask as _, SourceBarrier, TableDescription, TableIdentity, TopicPartition,

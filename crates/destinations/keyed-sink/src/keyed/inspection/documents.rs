@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_pipeline_traits::kind::internal::OutlineMember;
+use highwater_pipeline_traits::kind::OutlineMember;
 use highwater_verify::{Link, LinkMatching, NestedTable, StoredRow};
 use serde_json::value::RawValue;
 

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use highwater_pipeline_traits::kind::{Difference, Impact};
-use highwater_verify::internal::{ColumnQuery, ColumnRow};
-use highwater_verify::{Database, Engine, Error, TableName};
+use highwater_verify::{ColumnQuery, ColumnRow, Database, Engine, Error, TableName};
 
 use crate::checks::plan::obstacles::listed;
 

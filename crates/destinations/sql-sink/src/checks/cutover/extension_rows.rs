@@ -7,13 +7,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_cdc::rules::shape;
-use highwater_database::internal::Service;
+use highwater_database::Service;
 use highwater_pipeline_traits::connector::{Pipeline, is_set};
 use highwater_pipeline_traits::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::kind::{Difference, Impact};
-use highwater_pipeline_traits::selection::internal::omitted_extension_tables;
-use highwater_pipeline_traits::selection::{Narrowing, selected};
+use highwater_pipeline_traits::selection::{Narrowing, omitted_extension_tables, selected};
 use highwater_pipeline_traits::text::plain;
 use highwater_verify::{Cause, Database, Engine, Error, TableName};
 use serde::Deserialize;

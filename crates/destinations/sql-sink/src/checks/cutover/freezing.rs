@@ -4,12 +4,11 @@
 //! write afterwards, when a reverse pipeline keeps this old database current. To *release* a database
 //! undoes either. The statements are printed for the operator, and none is run here.
 
-use highwater_database::internal::Service;
+use highwater_database::Service;
 use highwater_pipeline_traits::connector::Pipeline;
 use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::selection::selected;
-use highwater_verify::internal::session_of;
-use highwater_verify::{Database, Engine};
+use highwater_verify::{Database, Engine, session_of};
 
 use super::SqlCutover;
 use super::privileges::grantee;

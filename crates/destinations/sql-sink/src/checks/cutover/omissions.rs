@@ -6,8 +6,9 @@ use highwater_pipeline_traits::connector::Pipeline;
 use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::kind::{Difference, Impact};
 use highwater_pipeline_traits::text::plain;
-use highwater_verify::internal::{ColumnQuery, ColumnRow};
-use highwater_verify::{CopyOptions, Database, Engine, Listed, Scope, TableName};
+use highwater_verify::{
+    ColumnQuery, ColumnRow, CopyOptions, Database, Engine, Listed, Scope, TableName,
+};
 use serde_json::Value;
 
 use super::SqlCutover;

@@ -22,9 +22,9 @@ use highwater_connector::definitions::{Definitions, Detail};
 use highwater_pipeline_traits::connector::{Pipeline, is_set};
 use highwater_pipeline_traits::endpoint::Endpoint;
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::kind::internal::{PromotionSource, PromotionTarget};
 use highwater_pipeline_traits::kind::{
-    CutoverLog, CutoverTarget as _, DefinitionReader, Marker, Rejected, TargetCheck,
+    CutoverLog, CutoverTarget as _, DefinitionReader, Marker, PromotionSource, PromotionTarget,
+    Rejected, TargetCheck,
 };
 use highwater_pipeline_traits::selection::Narrowing;
 use highwater_verify::{CopyOptions, Database, Engine, Listed, TableName};

@@ -8,8 +8,7 @@ use highwater_pipeline_traits::connector::Pipeline;
 use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::kind::{Reversal, ReversalTarget, refused};
 use highwater_pipeline_traits::remedy::RETRY;
-use highwater_pipeline_traits::selection::internal::{EXTENSION_TABLES, extension_tables};
-use highwater_pipeline_traits::selection::is_bookkeeping;
+use highwater_pipeline_traits::selection::{EXTENSION_TABLES, extension_tables, is_bookkeeping};
 use highwater_pipeline_traits::text::{indented, plain};
 use highwater_verify::{CopyOptions, Database, Engine, Listed, Scope, TableName};
 

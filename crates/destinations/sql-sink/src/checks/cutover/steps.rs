@@ -10,8 +10,7 @@ use highwater_pipeline_traits::kind::{
     CUTOVER_REFUSED, CutoverLog, CutoverTarget as _, Difference, Marker, refused,
 };
 use highwater_pipeline_traits::remedy::RETRY;
-use highwater_pipeline_traits::selection::internal::omitted_extension_tables;
-use highwater_pipeline_traits::selection::selected;
+use highwater_pipeline_traits::selection::{omitted_extension_tables, selected};
 use highwater_pipeline_traits::text::{indented, printable};
 use highwater_verify::{
     Cause, CopyOptions, CounterGap, Database, Engine, ForeignKey, Listed, Scope, TableName,

@@ -2,7 +2,7 @@
 //!
 //! Their rows depend on the owner's row security and on the database's settings, which are copied last.
 
-use highwater_database::internal::FORMAT_SETTINGS;
+use highwater_database::FORMAT_SETTINGS;
 use highwater_pipeline_traits::error::CommandError;
 use highwater_verify::{Cause, Database, Engine};
 

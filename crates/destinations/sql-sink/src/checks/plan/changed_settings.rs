@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::kind::SchemaLevel;
-use highwater_pipeline_traits::kind::internal::SettingChanges;
+use highwater_pipeline_traits::kind::{SchemaLevel, SettingChanges};
 
 use crate::checks::stored::config::LEVEL;
 

@@ -8,10 +8,9 @@ use highwater_connector::definitions::{Definitions, Delivery};
 use highwater_connector::name_parts;
 use highwater_database::conversion::LongDecimals;
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::kind::internal::{
-    CatalogColumn, ReceivedTable, ReceivedTables, read_columns, refuse_or_warn,
+use highwater_pipeline_traits::kind::{
+    CatalogColumn, Draft, ReceivedTable, ReceivedTables, read_columns, refuse_or_warn, rejected,
 };
-use highwater_pipeline_traits::kind::{Draft, rejected};
 use highwater_pipeline_traits::operator::Operator;
 use highwater_pipeline_traits::remedy::Choice;
 use highwater_pipeline_traits::selection::Narrowing;

@@ -5,21 +5,19 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use highwater_connector::remedy::Action;
-use highwater_connector::remedy::internal::DISCARDS;
+use highwater_connector::remedy::{Action, DISCARDS};
 use highwater_pipeline_traits::connector::{Connectors, has_snapshot_rows};
 use highwater_pipeline_traits::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use highwater_pipeline_traits::error::{CommandError, Exit};
-use highwater_pipeline_traits::internal::{
-    Client, SnapshotCause, kept_rows_error, reads_only, request_automatic_snapshots,
-};
 use highwater_pipeline_traits::kind::{TargetCheck, TargetState, incomplete};
 use highwater_pipeline_traits::remedy::RETRY;
-use highwater_pipeline_traits::selection::internal::with_present_names;
-use highwater_pipeline_traits::selection::{Narrowing, selected};
+use highwater_pipeline_traits::selection::{Narrowing, selected, with_present_names};
 use highwater_pipeline_traits::server::Server;
 use highwater_pipeline_traits::server::tables::described_tables;
 use highwater_pipeline_traits::text::{plain, printable, shell_word};
+use highwater_pipeline_traits::{
+    Client, SnapshotCause, kept_rows_error, reads_only, request_automatic_snapshots,
+};
 use highwater_verify::{Cause, Database, Engine, TableName};
 use serde_json::Value;
 

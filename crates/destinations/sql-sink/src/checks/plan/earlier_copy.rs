@@ -7,8 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::selection::name_filter;
-use highwater_verify::internal::ColumnQuery;
-use highwater_verify::{Database, Listed, TableName};
+use highwater_verify::{ColumnQuery, Database, Listed, TableName};
 use serde_json::Value;
 
 use crate::shared::sql::bookkeeping::OFFSETS;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use highwater_database::internal::Service;
+use highwater_database::Service;
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::kind::{REJECTED, SchemaLevel};
 use highwater_pipeline_traits::remedy;

@@ -10,13 +10,12 @@ use std::time::SystemTime;
 use highwater_connector::{ConnectorError, Retry};
 use highwater_pipeline_traits::endpoint::{Endpoint, STATEMENT_TIMEOUT, unusable_login};
 use highwater_pipeline_traits::error::{CommandError, Exit, listed as problems};
-use highwater_pipeline_traits::internal::cut_over_sinks;
 use highwater_pipeline_traits::kind::{Draft, ReplicateOptions, Settings, refused, rejected};
 use highwater_pipeline_traits::operator::Operator;
-use highwater_pipeline_traits::remedy;
 use highwater_pipeline_traits::remedy::{OVERWRITE, RETRY};
 use highwater_pipeline_traits::server::Server;
 use highwater_pipeline_traits::text::{safe, shell_word};
+use highwater_pipeline_traits::{cut_over_sinks, remedy};
 use highwater_verify::{Cause, Database, TableName};
 
 use super::obstacles::listed;

@@ -10,9 +10,8 @@ use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use highwater_database::Address;
-use highwater_database::internal::SessionSettings;
 use highwater_database::postgres::{Login, Session};
+use highwater_database::{Address, SessionSettings};
 use highwater_pipeline_traits::endpoint::Endpoint;
 use highwater_pipeline_traits::error::{CommandError, Exit, blocking};
 use highwater_pipeline_traits::kind::SchemaLevel;

@@ -7,9 +7,7 @@ use highwater_cdc::rules::shape::{self, ShapeSpec};
 use highwater_connector::definitions::{Definitions, Detail};
 use highwater_connector::text::show_row_data;
 use highwater_connector::{ConnectorError, Retry};
-use highwater_database::Address;
-use highwater_database::ReadOnlySession;
-use highwater_database::internal::SessionKeeper;
+use highwater_database::{Address, ReadOnlySession, SessionKeeper};
 use highwater_pipeline_traits::connector::PASSWORD;
 use highwater_pipeline_traits::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use highwater_pipeline_traits::error::{CommandError, Exit};
@@ -17,11 +15,11 @@ use highwater_pipeline_traits::kind::{DefinitionReader, SchemaLevel};
 use highwater_pipeline_traits::operator::{Event, Operator};
 use highwater_pipeline_traits::remedy;
 use highwater_pipeline_traits::remedy::{Choice, RETRY};
-use highwater_pipeline_traits::selection::internal::selectable_tables;
-use highwater_pipeline_traits::selection::{Narrowing, is_bookkeeping, selected};
+use highwater_pipeline_traits::selection::{
+    Narrowing, is_bookkeeping, selectable_tables, selected,
+};
 use highwater_pipeline_traits::text::{cut, plain, printable};
-use highwater_verify::internal::{list_tables, session_of};
-use highwater_verify::{Database, Engine, TableName};
+use highwater_verify::{Database, Engine, TableName, list_tables, session_of};
 use serde_json::{Map, Value};
 
 use super::evolution;
@@ -32,11 +30,10 @@ use crate::checks::administration::may_set_replica_role;
 use crate::checks::stored::config::{
     LEVEL, SINK_PASSWORD, SINK_URL, SOURCE, SOURCE_PASSWORD, SOURCE_URL, table_format,
 };
-use crate::definitions::CATALOG_TIMEOUT;
-use crate::definitions::counters;
 use crate::definitions::shaped::alters_tables;
 use crate::definitions::{
-    Copier, Omission, Reason, Selection, ShapedObjects, SourceTable, Stage, differences,
+    CATALOG_TIMEOUT, Copier, Omission, Reason, Selection, ShapedObjects, SourceTable, Stage,
+    counters, differences,
 };
 use crate::shared::record;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_database::internal::Service;
+use highwater_database::Service;
 use highwater_verify::{Cause, Database, Error, TableName};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;

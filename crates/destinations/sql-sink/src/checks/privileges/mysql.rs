@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_database::internal::Service;
+use highwater_database::Service;
 use highwater_pipeline_traits::kind::Impact;
 use highwater_verify::{Cause, Database, Engine, Error, TableName};
 

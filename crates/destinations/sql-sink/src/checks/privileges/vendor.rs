@@ -1,7 +1,7 @@
 //! Removes from a PostgreSQL catalog what a managed service has put there. Customers cannot change it,
 //! and it says nothing about their applications. No I/O.
 
-use highwater_database::internal::Service;
+use highwater_database::Service;
 
 use super::catalog::{ObjectGrant, PrivilegeCatalog};
 

@@ -284,9 +284,7 @@ pub(crate) async fn compare_scope(
     say("comparing indexes, sequences and large objects");
     let [mut source, mut target] = connect().await?;
     let notes = highwater_verify::notes(&mut source, &mut target, scope, options, &reports).await?;
-    let mut comparison = Comparison::default();
-    comparison.reports = reports;
-    comparison.notes = notes;
+    let comparison = Comparison { reports, notes, ..Default::default() };
     Ok(comparison)
 }
 

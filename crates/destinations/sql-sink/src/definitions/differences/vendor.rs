@@ -7,8 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use highwater_database::internal::Service;
-use highwater_database::{Engine, Error, ReadOnlySession};
+use highwater_database::{Engine, Error, ReadOnlySession, Service};
 
 use super::item::DefinitionItem;
 

@@ -13,15 +13,14 @@ use highwater_connector::{
     ColumnStates, HW_HEADER, Header, Hw, LogRecord, NEW_KEY_HEADER, NO_CASCADE_HEADER,
     OLD_KEY_HEADER, STATES_HEADER, SchemaAndValue, SinkContext, SinkRecord, Value, ValueFormat,
 };
-use highwater_keyed_sink::internal::{Gap, TableEvent};
+use highwater_keyed_sink::{Gap, TableEvent};
 
 use super::action::{action, remove_placeholders};
 use super::connect::{ConnectReader, envelope_op, member};
 use super::connect_value::json;
 use super::pattern::RecentPatterns;
-use super::servicenow;
 use super::trail::{self, EnvelopeReader};
-use super::{Change, DecodedEvent, ParentChange};
+use super::{Change, DecodedEvent, ParentChange, servicenow};
 use crate::error::{Result, unreadable};
 use crate::shared::settings::{Settings, WriteMode};
 

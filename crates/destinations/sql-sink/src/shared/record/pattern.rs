@@ -4,8 +4,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use highwater_cdc::apply::Cell;
-use highwater_cdc::apply::internal::EnvelopePatterns;
+use highwater_cdc::apply::{Cell, EnvelopePatterns};
 use highwater_cdc::decode::{ChangeEvent, Operation};
 use highwater_connector::{Hw, JsonScanner, LogRecord};
 

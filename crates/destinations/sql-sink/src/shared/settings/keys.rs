@@ -7,7 +7,7 @@ use highwater_cdc::rules::shape;
 use highwater_connector::Importance::{High, Low, Medium};
 use highwater_connector::KeyType::{Boolean, Choice, Int, List, Password, String};
 use highwater_connector::{ConfigDef, ConfigKey, keys};
-use highwater_pipeline_traits::kind::internal::AUDIT_KEYS;
+use highwater_pipeline_traits::kind::AUDIT_KEYS;
 use highwater_sink_task::selection;
 
 /// The defaults of Debezium's JDBC sink, where they differ from Highwater's.

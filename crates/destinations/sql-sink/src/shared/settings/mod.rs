@@ -10,9 +10,8 @@ mod role_map;
 
 use highwater_connector::{Config, Problem};
 use highwater_database::conversion::Rules;
-use highwater_database::internal::share_tls_fallbacks;
 use highwater_database::postgres::SchemaChoice;
-use highwater_database::{Address, ConnectionSettings, DatabaseUrl};
+use highwater_database::{Address, ConnectionSettings, DatabaseUrl, share_tls_fallbacks};
 use highwater_sink_task::selection::Selection;
 
 use self::confluent::TableNames;

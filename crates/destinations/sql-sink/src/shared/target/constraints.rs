@@ -1,7 +1,7 @@
 //! Handles constraint violations in the target. It classifies the errors, suspends foreign key
 //! checks, and stores rows that are postponed after a unique violation.
 
-use highwater_connector::remedy::internal::DISCARDS;
+use highwater_connector::remedy::DISCARDS;
 use highwater_connector::{Retry, TopicPartition};
 use serde::Serialize;
 use serde::de::DeserializeOwned;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_sink_task::internal::KeptRows;
+use highwater_sink_task::KeptRows;
 use serde::{Deserialize, Serialize};
 
 use super::{TableStop, Target};
@@ -465,7 +465,7 @@ impl Target {
 
 #[cfg(test)]
 mod tests {
-    use highwater_keyed_sink::internal as shared;
+    use highwater_keyed_sink as shared;
 
     use super::CopyEvent::{Created, MissedChange, Missing, Skipped, SnapshotEnd};
     use super::*;

@@ -30,9 +30,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Bytes;
 use highwater_connector::remedy::Action;
 use highwater_connector::{ConnectorError, Generation, Retry};
-use highwater_database::internal::IAM_REMEDY;
 use highwater_database::mysql::ClientError;
-use highwater_database::{Address, TextRows as Rows};
+use highwater_database::{Address, IAM_REMEDY, TextRows as Rows};
 
 pub(crate) use self::checkpoint::{
     Checkpoint, Checkpoints, Fence, is_own_table, mysql_registry_definition,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use highwater_connector::text::row_data;
-use highwater_database::internal::join_statements;
+use highwater_database::join_statements;
 use highwater_database::mysql::reader::{Malformed, Reader};
 use highwater_database::mysql::{ClientError, Connection, Flavor, Login};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_sink_task::internal::OtherWriter;
+use highwater_sink_task::OtherWriter;
 
 use super::Target;
 use super::copy_state::{CopyName, CopyState};

@@ -8,7 +8,7 @@ use futures_util::future::{join, maybe_done};
 use futures_util::{FutureExt as _, SinkExt as _};
 use highwater_connector::remedy::{RESTART, TASK_RETRIES};
 use highwater_connector::text::row_data;
-use highwater_database::internal::SessionSettings;
+use highwater_database::SessionSettings;
 use highwater_database::postgres::{Login, LoginError, SchemaParameter, Session};
 use tokio_postgres::SimpleQueryMessage;
 use tokio_postgres::types::{ToSql, Type};

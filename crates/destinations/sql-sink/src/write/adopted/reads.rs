@@ -3,7 +3,7 @@
 //! A source reports some drops only as a snapshot: a table that has left its selection is read as
 //! empty, and a MySQL table is read again after `DROP PARTITION`.
 
-use highwater_cdc::internal::ReadReason;
+use highwater_cdc::ReadReason;
 
 use crate::error::Result;
 use crate::shared::evolve::TableMapping;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_cdc::internal::CellReader;
+use highwater_cdc::CellReader;
 
 use crate::error::{Cause, SinkError};
 use crate::shared::record::{Cell, Membership, Row};

@@ -6,8 +6,7 @@ use bytes::Bytes;
 use futures_util::future::{join, join_all, try_join_all};
 use highwater_cdc::direct::{BINARY_HEADER, BINARY_TRAILER, Rows};
 use highwater_connector::Retry;
-use highwater_sink_task::Reporter;
-use highwater_sink_task::internal::RowStream;
+use highwater_sink_task::{Reporter, RowStream};
 use tokio::sync::{Mutex, mpsc};
 
 use super::cells::Chunk;

@@ -18,8 +18,7 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use highwater_connector::TopicPartition;
-use highwater_sink_task::Reporter;
-use highwater_sink_task::internal::{Receipt, Sequel, TableOffer, TakenOffer, offer_id};
+use highwater_sink_task::{Receipt, Reporter, Sequel, TableOffer, TakenOffer, offer_id};
 use jiff::Timestamp;
 
 use self::load::{LoadFailure, TableLoad};

@@ -5,7 +5,7 @@
 //! tables swap names.
 
 use highwater_connector::Generation;
-use highwater_connector::remedy::internal::DISCARDS;
+use highwater_connector::remedy::DISCARDS;
 
 use super::{PlacementRequest, SchemaEditor, follows_tables};
 use crate::error::{Result, SinkError, code, stop};

@@ -9,11 +9,10 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use highwater_cdc::internal::ReadReason;
+use highwater_cdc::ReadReason;
 use highwater_connector::{LogRecord, TopicPartition};
-use highwater_keyed_sink::internal::{Defect, Rereads};
-use highwater_sink_task::Reporter;
-use highwater_sink_task::internal::ReplacingRead;
+use highwater_keyed_sink::{Defect, Rereads};
+use highwater_sink_task::{ReplacingRead, Reporter};
 use jiff::Timestamp;
 use tokio::time::timeout;
 

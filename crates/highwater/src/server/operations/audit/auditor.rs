@@ -4,19 +4,16 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use highwater_connector::ConnectorError;
-use highwater_pipeline::audit::internal::{
-    AuditSessions, AuditedState, count_complaints, expect_progress, relist, step_with,
-};
 use highwater_pipeline::audit::{
-    AuditServer as _, Hindrance, Ledger, Schedule, Side, is_worth_storing,
+    AuditServer as _, AuditSessions, AuditedState, Hindrance, Ledger, Schedule, Side,
+    count_complaints, expect_progress, is_worth_storing, relist, step_with,
 };
-use highwater_pipeline::internal::audited_extra_rows;
+use highwater_pipeline::audited_extra_rows;
+use highwater_pipeline_traits::ConnectorState;
 use highwater_pipeline_traits::cluster::Cluster;
-use highwater_pipeline_traits::internal::ConnectorState;
 use highwater_pipeline_traits::kind::{Settings, setting};
-use highwater_reports::internal::DetailedStatus;
-use highwater_reports::{AUDIT_OVERVIEW, audit_overview};
-use highwater_worker::internal::note_extra_rows;
+use highwater_reports::{AUDIT_OVERVIEW, DetailedStatus, audit_overview};
+use highwater_worker::note_extra_rows;
 use jiff::Timestamp;
 use serde::Deserialize as _;
 use serde_json::{Value, json};

@@ -11,8 +11,7 @@ use std::time::Duration;
 
 use highwater_api::audit::AuditOverview;
 use highwater_kafka_client::Bootstrap;
-use highwater_pipeline::audit::ENABLED;
-use highwater_pipeline::audit::internal::AuditPool;
+use highwater_pipeline::audit::{AuditPool, ENABLED};
 use highwater_pipeline_traits::cluster::Cluster;
 use highwater_reports::audit_overview;
 use highwater_worker::Worker;

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use highwater_connector::Finding;
 use highwater_pipeline::file::{MISTAKE, PipelineSpec};
-use highwater_pipeline::internal::{is_last_applied, pipelines_of_file};
+use highwater_pipeline::{is_last_applied, pipelines_of_file};
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::server::url_flag;
 use highwater_pipeline_traits::text::shell_word;
-use highwater_worker::internal::{FileProblem, files_of_leader, member_id, share_files};
+use highwater_worker::{FileProblem, files_of_leader, member_id, share_files};
 use tokio::time::Instant;
 
 use super::{Caller, FileAttempt, FollowedFile, LocalApi, pipeline_files, unapplied};

@@ -9,14 +9,14 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use highwater_api::repair::{RebuildRequest, RebuildStatus};
 use highwater_connector::ConnectorError;
-use highwater_pipeline::repair::internal::check_rebuild;
+use highwater_pipeline::repair::check_rebuild;
 use highwater_pipeline_traits::error::{CommandError, Exit, within};
-use highwater_pipeline_traits::internal::{Client, ConnectorState};
 use highwater_pipeline_traits::kind::setting;
 use highwater_pipeline_traits::server::Server;
 use highwater_pipeline_traits::server::watch::Watch;
 use highwater_pipeline_traits::text::safe;
-use highwater_reports::internal::ConnectorPart;
+use highwater_pipeline_traits::{Client, ConnectorState};
+use highwater_reports::ConnectorPart;
 
 use super::{
     Caller, LocalApi, Operations, PLAN_TIME_LIMIT, inputs, pipeline_of, refusal, with_view,

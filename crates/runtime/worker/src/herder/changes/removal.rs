@@ -157,7 +157,7 @@ fn release_error(connector: &str, error: ConnectorError) -> ConnectorError {
 
 #[cfg(test)]
 mod tests {
-    use highwater_cdc::internal::HandledEvent;
+    use highwater_cdc::HandledEvent;
 
     use super::*;
     use crate::herder::test_support::{SINK, herder_with_sink};

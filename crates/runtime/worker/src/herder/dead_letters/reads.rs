@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Weak;
 use std::time::Duration;
 
-use highwater_api::build;
 use highwater_api::snapshots::{SnapshotAccepted, SnapshotProgress, SnapshotRequest};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -117,10 +116,10 @@ impl Reads {
 
 impl ReplayRead {
     async fn request(&mut self, resolver: &DeadLetterResolver) -> Result<(), Refusal> {
-        let arguments = json!(build!(SnapshotRequest {
+        let arguments = json!(SnapshotRequest {
             tables: vec![self.scope.table.clone()],
-            condition: self.scope.condition.clone()
-        }));
+            condition: self.scope.condition.clone(),
+        });
         let answer = resolver.actions.run(&self.scope.source, "snapshot", &arguments).await?;
 
         self.accepted = Some(serde_json::from_value(answer).unwrap_or_default());

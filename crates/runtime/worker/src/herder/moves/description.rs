@@ -4,7 +4,6 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use highwater_api::build;
 use highwater_api::moves::{MoveDirection, MovePosition};
 use highwater_connector::{SourceConnector, SourceOffset, SourcePartition};
 use serde_json::Map;
@@ -140,7 +139,7 @@ impl Describer {
                 fields.collect::<Map<_, _>>()
             });
             let position = self.position(offset);
-            return build!(MovePosition { words: self.words(offset), offset: fields, position });
+            return MovePosition { words: self.words(offset), offset: fields, position };
         }
 
         let described = changes.iter().take(MAX_DESCRIBED);
@@ -152,7 +151,11 @@ impl Describer {
         let stored = changes.iter().filter(|it| side(it).is_some());
         let positions: Map<_, _> =
             stored.map(|it| (label(&it.partition), self.place(side(it)).into())).collect();
-        build!(MovePosition { words, offset: (!positions.is_empty()).then_some(positions) })
+        MovePosition {
+            words,
+            offset: (!positions.is_empty()).then_some(positions),
+            ..Default::default()
+        }
     }
 }
 

@@ -4,7 +4,6 @@
 
 use std::sync::Arc;
 
-use highwater_api::build;
 use highwater_api::moves::{MoveHistory, RecordedMove};
 use highwater_kafka_client::OutgoingRecord;
 
@@ -42,7 +41,7 @@ impl MoveLog {
         let moves = self.shared.offsets.moves(name).await.map_err(Refusal::Unread)?;
         let describer = Describer::of(self.registry.plan(name).ok().as_deref());
         let moves: Vec<_> = moves.iter().map(|it| recorded_move(&describer, it)).collect();
-        Ok(build!(MoveHistory { moves }))
+        Ok(MoveHistory { moves })
     }
 
     /// Returns the record that adds an offset move to the connector's history, or no record if
@@ -78,12 +77,12 @@ impl MoveLog {
 }
 
 fn recorded_move(describer: &Describer, moved: &Move) -> RecordedMove {
-    build!(RecordedMove {
+    RecordedMove {
         at: jiff::Timestamp::from_millisecond(moved.at_ms).unwrap_or_default().to_string(),
         who: moved.who.clone(),
         reason: moved.reason.clone(),
         before: describer.side(&moved.changes, |it| it.before.as_ref()),
         after: describer.side(&moved.changes, |it| it.after.as_ref()),
         summary: moved.summary.clone(),
-    })
+    }
 }

@@ -18,7 +18,6 @@ pub(crate) use target::MoveRequest;
 
 use std::sync::Arc;
 
-use highwater_api::build;
 use highwater_api::moves::{MovePlan, MoveResult};
 use highwater_connector::{MoveTarget, SourcePartition};
 use serde_json::json;
@@ -142,12 +141,12 @@ impl Mover {
             resumed.map_err(|cause| not_resumed(name, &cause))?;
         }
 
-        Ok(build!(MoveResult {
+        Ok(MoveResult {
             before: proposal.describer.side(&changes, |it| it.before.as_ref()),
             after: proposal.describer.side(&changes, |it| it.after.as_ref()),
             summary: proposal.summary(),
             resumed: approval.resume,
-        }))
+        })
     }
 
     async fn propose(&self, name: &str, request: &MoveRequest) -> Result<Proposal, Refusal> {

@@ -3,7 +3,6 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 
-use highwater_api::build;
 use highwater_api::moves::{Certainty, MoveCount, MoveNeeds, MovePlan, MovePosition};
 use highwater_api::problem::ErrorObject;
 use highwater_connector::{ConnectorError, RecordCount};
@@ -122,7 +121,7 @@ fn reported_count(count: &RecordCount, verb: &str) -> MoveCount {
         }
         RecordCount::Unknown(why) => (None, Certainty::Unknown, why.clone()),
     };
-    build!(MoveCount { records: records.map(u64::to_string), certainty, words })
+    MoveCount { records: records.map(u64::to_string), certainty, words }
 }
 
 impl Proposal {
@@ -201,7 +200,7 @@ impl Proposal {
             ),
             Some(_) => (MovePosition::default(), "There is nothing to undo.".to_owned()),
         };
-        build!(MovePlan {
+        MovePlan {
             connector: connector.to_owned(),
             from: self.describer.side(changes, |it| it.before.as_ref()),
             to,
@@ -211,10 +210,10 @@ impl Proposal {
             skipped: reported_count(&skipped, "skipped"),
             effects: effects.clone(),
             undo,
-            needs: build!(MoveNeeds { allow_skip: self.confirmation() }),
+            needs: MoveNeeds { allow_skip: self.confirmation() },
             running: self.is_running,
             refused: refused.as_ref().map(error_json).map(ErrorObject::of),
             hash: self.hash(),
-        })
+        }
     }
 }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_cdc::baseline::{Ancestors, ReadState, SnapshotIndex, SourceTables};
-use highwater_connector::remedy::internal::DISCARDS;
+use highwater_connector::remedy::DISCARDS;
 use highwater_connector::text::shell_word;
 use highwater_connector::{ConnectorError, ErrorKind};
 use tokio::sync::Mutex;

@@ -8,16 +8,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use highwater_cdc::baseline;
 use highwater_cdc::baseline::{
     Ancestors, Answer, Baselines, Filter, Missing, ReadState, SourceTables,
 };
-use highwater_cdc::internal::ReadReason;
 use highwater_cdc::repair::Repair;
 use highwater_cdc::rules::{CATALOG_REPORT, RowVersions, SourceCatalog};
 use highwater_cdc::schema::SchemaHistory;
+use highwater_cdc::{ReadReason, baseline};
 use highwater_connector::definitions::{Definitions, Detail};
-use highwater_connector::remedy::internal::DISCARDS;
+use highwater_connector::remedy::DISCARDS;
 use highwater_connector::{ConnectorError, ErrorKind, Generation, schema_topic};
 use tokio::time::Instant;
 
@@ -136,8 +135,8 @@ impl BaselineFinder {
 
         let unique_id =
             format!("default/{sink}/{offset}/{}", jiff::Timestamp::now().as_millisecond());
-        let mut repair = Repair::default();
-        repair.id = ReadReason::Change.request_id(&unique_id);
+        let mut repair =
+            Repair { id: ReadReason::Change.request_id(&unique_id), ..Default::default() };
         (repair.sink, repair.table) = (sink.to_owned(), table.to_owned());
         let source = Box::pin(self.trail_source(topic)).await.ok().flatten();
         if let Some(source) = source

@@ -4,10 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use highwater_connector::internal::{RebuildEdit, RebuildLedger};
 use highwater_connector::{
-    Config, ConnectorError, LastMove, RECOVERY_POLICY, RestartHistory, TableDescription,
-    schema_topic,
+    Config, ConnectorError, LastMove, RECOVERY_POLICY, RebuildEdit, RebuildLedger, RestartHistory,
+    TableDescription, schema_topic,
 };
 
 use crate::herder::state::{ConnectorRegistry, StatusLog, WorkerState};
@@ -72,11 +71,17 @@ impl EvidenceStore {
 }
 
 fn summary(moved: &Move) -> LastMove {
-    let mut summary = LastMove::default();
-    summary.at_ms = moved.at_ms;
-    summary.is_automatic = moved.is_automatic;
-    summary.is_reset = moved.changes.iter().all(|change| change.after.is_none());
-    summary
+    let summary = LastMove {
+        at_ms: moved.at_ms,
+        is_automatic: moved.is_automatic,
+        is_reset: moved.changes.iter().all(|change| change.after.is_none()),
+    };
+    LastMove {
+        at_ms: moved.at_ms,
+        is_automatic: moved.is_automatic,
+        is_reset: moved.changes.iter().all(|change| change.after.is_none()),
+        ..Default::default()
+    }
 }
 
 fn is_set(config: &Config, key: &str, value: &str) -> bool {
@@ -108,8 +113,8 @@ impl SinkEvidence for EvidenceStore {
         sink: &str,
         trail: &str,
     ) -> Result<RestartHistory, ConnectorError> {
-        let mut history = RestartHistory::default();
-        history.sink_move = self.last_move(sink).await?;
+        let mut history =
+            RestartHistory { sink_move: self.last_move(sink).await?, ..Default::default() };
         let Some(source) = self.registry.source_writing(trail) else { return Ok(history) };
 
         history.source_move = self.last_move(&source.name).await?;

@@ -5,13 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use highwater_cdc::baseline;
 use highwater_cdc::baseline::{ReadState, SourceTables};
-use highwater_cdc::internal::ReadReason;
 use highwater_cdc::repair::Repair;
 use highwater_cdc::schema::STAMPS_REPORT;
-use highwater_connector::internal::SourceReads;
-use highwater_connector::{ConnectorError, ErrorKind, Routing, SourceBarrier};
+use highwater_cdc::{ReadReason, baseline};
+use highwater_connector::{ConnectorError, ErrorKind, Routing, SourceBarrier, SourceReads};
 use tokio::time::sleep;
 
 use crate::herder::barrier::{BarrierWaiter, UNSUPPORTED};
@@ -44,8 +42,10 @@ impl SnapshotReport {
 
 /// Returns the signal that requests a read of a whole table for one sink.
 fn read_signal(reason: ReadReason, sink: &str, table: &str) -> String {
-    let mut repair = Repair::default();
-    repair.id = reason.request_id(&format!("{sink}/{:016x}", rand::random::<u64>()));
+    let mut repair = Repair {
+        id: reason.request_id(&format!("{sink}/{:016x}", rand::random::<u64>())),
+        ..Default::default()
+    };
     sink.clone_into(&mut repair.sink);
     table.clone_into(&mut repair.table);
     repair.signal()
@@ -115,13 +115,14 @@ impl SourceRequests for SourceRequester {
             }
             sleep(REPORT_PAUSE).await;
         };
-        let mut barrier = SourceBarrier::default();
-        barrier.offset = match end {
-            Some(end) => end,
-            None => self.sources.end_of_trail(topic).await?,
+        let barrier = SourceBarrier {
+            offset: match end {
+                Some(end) => end,
+                None => self.sources.end_of_trail(topic).await?,
+            },
+            stale_tables: report.tables_in(ReadState::Stale).cloned().collect(),
+            replaces_rows: report.replaces_rows,
         };
-        barrier.stale_tables = report.tables_in(ReadState::Stale).cloned().collect();
-        barrier.replaces_rows = report.replaces_rows;
         Ok(Some(barrier))
     }
 

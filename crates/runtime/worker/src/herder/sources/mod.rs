@@ -11,9 +11,8 @@ pub(crate) use check::CheckOccasion;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_cdc::baseline;
 use highwater_cdc::baseline::SourceTables;
-use highwater_cdc::internal::ListedTables;
+use highwater_cdc::{ListedTables, baseline};
 use highwater_connector::{
     Config, ConnectorError, OperatorAction, Outcome, OwnRecord, Retry, SideTopics as _,
     TableDescription,

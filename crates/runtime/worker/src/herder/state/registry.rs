@@ -9,9 +9,10 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 
 use futures_util::future::join_all;
-use highwater_connector::internal::{FEATURE_MISSING, MissingClass};
 use highwater_connector::remedy::Action;
-use highwater_connector::{ConnectorError, ErrorKind, Problem, Routing};
+use highwater_connector::{
+    ConnectorError, ErrorKind, FEATURE_MISSING, MissingClass, Problem, Routing,
+};
 use highwater_kafka_client::OutgoingRecord;
 use tokio::sync::watch;
 

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_api::internal::InstanceStatus;
+use highwater_api::InstanceStatus;
 use serde_json::{Map, Value};
 
 use super::group_work::GroupWork;

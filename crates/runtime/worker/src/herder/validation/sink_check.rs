@@ -5,12 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_cdc::encode::ValueModes;
-use highwater_cdc::rules::internal::{
-    LOB_MODE, ReplacingWebhook, catalog_with_omitted_lobs, omits_unchanged_lobs,
-};
 use highwater_cdc::rules::{
-    CATALOG_REPORT, DescribedTable, Lineage, Masks, OLD_VALUES_REPORT, OldValues, Review, Rules,
-    SourceCatalog, Warning,
+    CATALOG_REPORT, DescribedTable, LOB_MODE, Lineage, Masks, OLD_VALUES_REPORT, OldValues,
+    ReplacingWebhook, Review, Rules, SourceCatalog, Warning, catalog_with_omitted_lobs,
+    omits_unchanged_lobs,
 };
 use highwater_connector::remedy::Action;
 use highwater_connector::{Problem, Replay};

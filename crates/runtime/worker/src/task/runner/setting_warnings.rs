@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use highwater_cdc::source::internal::CodedWarning;
+use highwater_cdc::source::CodedWarning;
 use tokio::sync::watch;
 
 use crate::plan::SinkPipeline;

@@ -7,12 +7,11 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use async_trait::async_trait;
 use highwater_connector::definitions::Definitions;
-use highwater_connector::internal::{AttemptContent, AttemptedRow};
-use highwater_connector::internal::{RebuildEdit, RebuildLedger, RebuildStore, SourceReads};
 use highwater_connector::{
-    Attempt, Config, ConnectorError, ErrorKind, LogRecord, Receipt, RemovalEvidence,
-    RestartHistory, SideTopics, SinkContext, SinkOffsets, SinkRecord, SourceBarrier,
-    TableDescription, TopicPartition,
+    Attempt, AttemptContent, AttemptedRow, Config, ConnectorError, ErrorKind, LogRecord,
+    RebuildEdit, RebuildLedger, RebuildStore, Receipt, RemovalEvidence, RestartHistory, SideTopics,
+    SinkContext, SinkOffsets, SinkRecord, SourceBarrier, SourceReads, TableDescription,
+    TopicPartition,
 };
 use highwater_kafka_client::OffsetSpec;
 use parking_lot::{Mutex, MutexGuard};

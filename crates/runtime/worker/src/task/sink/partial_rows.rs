@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use highwater_cdc::rules::internal::ReplacingWebhook;
-use highwater_cdc::source::internal::CodedWarning;
+use highwater_cdc::rules::ReplacingWebhook;
+use highwater_cdc::source::CodedWarning;
 use highwater_connector::{Fact, SinkOffsets};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;

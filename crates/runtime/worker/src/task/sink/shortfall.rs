@@ -1,7 +1,7 @@
 //! Stores the changes that a sink has moved past without delivering them, and reports them in each
 //! later run until an operator clears them. A start on hidden values is kept in the same way.
 
-use highwater_cdc::source::internal::{CodedWarning, warning_code};
+use highwater_cdc::source::{CodedWarning, warning_code};
 use highwater_connector::{Begin, ConnectorError, Fact, TopicPartition};
 
 use super::poll_loop::RunningSink;

@@ -7,7 +7,7 @@ use std::sync::Weak;
 use highwater_api::cutover::CutoverState;
 use highwater_api::warnings::MISSED_CHANGES;
 use highwater_cdc::decode::hw_header;
-use highwater_cdc::source::internal::CodedWarning;
+use highwater_cdc::source::CodedWarning;
 use highwater_connector::{Generation, LogRecord, TopicPartition};
 use serde::Deserialize;
 use serde_json::Value;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use highwater_cdc::baseline::is_baseline;
 use highwater_cdc::decode::ChangeEvent;
 use highwater_cdc::rules::events::outbox::message::TrailMessage;
-use highwater_cdc::source::internal::CodedWarning;
+use highwater_cdc::source::CodedWarning;
 use highwater_connector::{
     Begin, ConnectorError, ErrorKind, Fact, Hw, LogRecord, SinkContext as _, TopicPartition,
 };

@@ -5,7 +5,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::num::{NonZeroU32, NonZeroU64};
 use std::sync::Arc;
 
-use highwater_connector::remedy::internal::DISCARDS;
+use highwater_connector::remedy::DISCARDS;
 
 use crate::delivery::is_real_row_id;
 use crate::schema::{LayoutVersion, Layouts};

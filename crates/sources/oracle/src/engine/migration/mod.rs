@@ -53,7 +53,6 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The response to a table whose redo cannot be decoded (`cdc.table.change.handling.mode`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum OnTableChange {
     /// The task stops. A table whose rows changed without redo is reported as stale.
     Fail,

@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use highwater_cdc::source::Warnings;
-use highwater_cdc::source::internal::warning_code;
+use highwater_cdc::source::{Warnings, warning_code};
 
 use crate::TableName;
 use crate::engine::EngineSettings;

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use highwater_cdc::source::internal::warning_code;
+use highwater_cdc::source::warning_code;
 
 use crate::delivery::{Delivered, Emission, OnDecodeError, ReplacedChange};
 use crate::engine::output::RecordOutput;

@@ -5,8 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_cdc::source::Warnings;
-use highwater_cdc::source::internal::warning_code;
+use highwater_cdc::source::{Warnings, warning_code};
 use serde::{Deserialize, Serialize};
 
 use crate::TableName;

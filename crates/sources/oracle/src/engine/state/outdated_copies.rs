@@ -6,8 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_cdc::source::Warnings;
-use highwater_cdc::source::internal::{CodedWarning, warning_code};
+use highwater_cdc::source::{CodedWarning, Warnings, warning_code};
 
 use super::ChunkSpan;
 use crate::TableName;

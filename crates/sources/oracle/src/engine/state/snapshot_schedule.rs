@@ -10,10 +10,10 @@
 
 use std::sync::Arc;
 
-use highwater_cdc::internal::{ReadReason, requested_reads};
 use highwater_cdc::repair::Repair;
 use highwater_cdc::schema::new_id;
 use highwater_cdc::snapshot::{Pending, Refusal};
+use highwater_cdc::{ReadReason, requested_reads};
 use highwater_connector::name_parts;
 
 use super::{OffsetFields, Schema};

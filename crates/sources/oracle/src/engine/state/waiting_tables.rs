@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_cdc::source::Warnings;
-use highwater_cdc::source::internal::warning_code;
+use highwater_cdc::source::{Warnings, warning_code};
 
 use crate::TableName;
 use crate::engine::table_check::DEFECT;

@@ -300,8 +300,3 @@ fn thread_horizon(
         false => Scn::MAX,
     }
 }
-
-// Former names.
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "renamed to `InventoryRequest`")]
-pub type Need<'a> = InventoryRequest<'a>;

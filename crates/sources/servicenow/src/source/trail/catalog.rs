@@ -91,12 +91,20 @@ pub(super) async fn selected(
 
 fn listed_column(field: &Field, delivery: Delivery) -> definitions::Column {
     let described = field.column();
-    let mut column = definitions::Column::default();
-    column.name = described.name;
-    column.declared = described.source_type;
-    column.is_nullable = described.is_nullable;
-    column.delivery = delivery;
-    column
+    let column = definitions::Column {
+        name: described.name,
+        declared: described.source_type,
+        is_nullable: described.is_nullable,
+        delivery,
+        ..Default::default()
+    };
+    definitions::Column {
+        name: described.name,
+        declared: described.source_type,
+        is_nullable: described.is_nullable,
+        delivery,
+        ..Default::default()
+    }
 }
 
 /// Lists the selected tables with their fields, or the names of all tables.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use highwater_cdc::source::Name as _;
 use highwater_connector::definitions::NOT_CAPTURED;
-use highwater_connector::remedy::internal::DISCARDS;
+use highwater_connector::remedy::DISCARDS;
 use highwater_connector::{ConnectorError, Finding, Severity};
 use tokio::time::{Instant, timeout_at};
 

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use highwater_cdc::columns::Mask;
-use highwater_cdc::decode::internal::JournalField;
+use highwater_cdc::decode::JournalField;
 use sha2::{Digest as _, Sha256};
 
 use super::catalog::{self, Hierarchy};

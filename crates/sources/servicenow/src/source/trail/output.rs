@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use highwater_cdc::decode::internal::JournalField;
+use highwater_cdc::decode::JournalField;
 use highwater_cdc::schema::Dialect;
 use highwater_cdc::source::{CatalogTable, Context, Described, Job, NoRow, SourceRow};
 use highwater_cdc::task::now_us;

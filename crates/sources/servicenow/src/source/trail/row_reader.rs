@@ -172,13 +172,22 @@ impl RowReader for Comparison {
     async fn tables(&mut self) -> Result<Vec<ReadTable>, ReadError> {
         let names = catalog::selected(&self.client, &self.settings).await;
         let listed = |name: String| {
-            let mut table = ReadTable::default();
-            table.name = qualified(&name).to_string();
-            table.dialect = Some(Dialect::Postgres);
-            table.database = Some(self.settings.instance.clone());
-            table.schema = Some(SCHEMA.to_owned());
-            table.table = name;
-            table
+            let table = ReadTable {
+                name: qualified(&name).to_string(),
+                dialect: Some(Dialect::Postgres),
+                database: Some(self.settings.instance.clone()),
+                schema: Some(SCHEMA.to_owned()),
+                table: name,
+                ..Default::default()
+            };
+            ReadTable {
+                name: qualified(&name).to_string(),
+                dialect: Some(Dialect::Postgres),
+                database: Some(self.settings.instance.clone()),
+                schema: Some(SCHEMA.to_owned()),
+                table: name,
+                ..Default::default()
+            }
         };
         Ok(names.map_err(|error| read_error(&error))?.into_iter().map(listed).collect())
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_cdc::decode::internal::JournalField;
+use highwater_cdc::decode::JournalField;
 use highwater_cdc::filter::{NameFilter, Patterns};
 use highwater_cdc::rules::shape::{self, DestinationShape, ShapeSpec};
 use highwater_cdc::schema::{ColumnSchema, LogicalType};

@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
-use highwater_cdc::internal::{ReadReason, attach_hidden_rows};
 use highwater_cdc::repair::Repair;
 use highwater_cdc::schema::CHANGES_REPLACED;
 use highwater_cdc::source::{self, Ending, Job, NoRow, SourceRow, Stamp, TableRead};
-use highwater_cdc::{Op, SnapshotMark};
+use highwater_cdc::{Op, ReadReason, SnapshotMark, attach_hidden_rows};
 use serde::{Deserialize, Serialize};
 
 use super::checks;

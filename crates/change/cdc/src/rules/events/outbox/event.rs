@@ -20,10 +20,13 @@ use crate::schema::described_types::unresolved_logical_type;
 /// The content of an event, as the application wrote it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Payload {
+    /// No payload.
     Null,
     /// A JSON document. It is never parsed into values, so no number is rounded and no null dropped.
     Json(String),
+    /// Text that is not JSON.
     Text(String),
+    /// The bytes of a binary column or message.
     Binary(Vec<u8>),
 }
 
@@ -79,11 +82,15 @@ impl Payload {
 /// One event of an outbox. The texts are the application's, so they can have any character.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OutboxEvent {
+    /// The application's id of the event.
     pub id: Option<String>,
+    /// The kind of entity that the event is about.
     pub aggregate_type: Option<String>,
     /// Events with the same value are delivered in order.
     pub aggregate_id: Option<String>,
+    /// The application's name for the kind of event.
     pub event_type: Option<String>,
+    /// The event's content.
     pub payload: Payload,
 }
 

@@ -34,8 +34,11 @@ const NON_TRANSACTIONAL_HEADER: &str = "hw.message.nontransactional";
 /// A message, borrowed from its record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TrailMessage<'a> {
+    /// The prefix that the application passed with the message.
     pub prefix: &'a [u8],
+    /// The message's body.
     pub content: &'a [u8],
+    /// Whether the message was committed with its transaction.
     pub is_transactional: bool,
 }
 

@@ -59,8 +59,11 @@ pub type OutboxMembers = BTreeMap<String, String>;
 /// A mistake in one member.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OutboxMistake {
+    /// The member of `outbox` that is wrong.
     pub member: &'static str,
+    /// The reason why it is wrong.
     pub cause: String,
+    /// The change that would correct it.
     pub suggestion: String,
 }
 

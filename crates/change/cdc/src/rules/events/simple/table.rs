@@ -17,7 +17,7 @@ use super::value::SimpleType;
 use crate::decode::{ChangeEvent, Image, key_columns};
 use crate::rules::{Aliases, Mask, Masks};
 use crate::schema::described_types::DescribedTypes;
-use crate::schema::internal::{is_excluded, may_be_left_out};
+use crate::schema::{is_excluded, may_be_left_out};
 
 /// The default texts that sources send in place of a value.
 const PLACEHOLDERS: [&str; 2] = ["__debezium_unavailable_value", "__cdc_unavailable_value"];

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 
 use highwater_connector::TableDescription;
 
-use crate::decode::internal::JournalField;
+use crate::decode::JournalField;
 use crate::rules::Lineage;
 use crate::rules::shape::spec::DestinationShape;
 

@@ -30,7 +30,7 @@ use crate::rules::lineage::ancestry::{ColumnAncestry, TableAncestry};
 use crate::rules::reviewed::{EVERY_TABLE, NewNames, ReviewedNames, ReviewedTable, ShapeReview};
 use crate::rules::shape::error::{ShapeError, ShapeRule};
 use crate::rules::shape::spec::{DestinationShape, ShapeEntry, is_same_name};
-use crate::schema::internal::is_excluded;
+use crate::schema::is_excluded;
 
 /// The part of one table version that nobody has reviewed.
 pub(crate) enum Unreviewed {

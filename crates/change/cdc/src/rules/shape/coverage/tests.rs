@@ -5,7 +5,7 @@ use std::sync::Arc;
 use highwater_connector::{Column, Dialect, HiddenColumn, TableDescription};
 use serde_json::{Value, json};
 
-use crate::decode::internal::JournalField;
+use crate::decode::JournalField;
 use crate::generated::Inputs;
 use crate::rules::reviewed::ReviewedTable;
 use crate::rules::shape::{DestinationShape, ShapeRule, ShapeSpec};

@@ -1,13 +1,12 @@
 //! Rejects the tables without a primary key, if a MySQL target refuses to create them.
 
-use highwater_database::internal::{Service, TakesEffect};
+use highwater_database::{Service, TakesEffect};
 use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::kind::rejected;
 use highwater_pipeline_traits::remedy;
 use highwater_pipeline_traits::remedy::{Choice, RETRY};
 use highwater_pipeline_traits::text::safe;
-use highwater_verify::internal::session_of;
-use highwater_verify::{Database, Engine};
+use highwater_verify::{Database, Engine, session_of};
 
 use crate::checks::plan::obstacles::listed;
 

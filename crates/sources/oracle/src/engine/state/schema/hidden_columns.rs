@@ -3,8 +3,7 @@
 //! Such a *rule* is a setting that names a table and a column, and the column is then *hidden*.
 //! After a rename of either, the rule no longer matches, and the values would leak.
 
-use highwater_cdc::source::Warnings;
-use highwater_cdc::source::internal::{CodedWarning, warning_code};
+use highwater_cdc::source::{CodedWarning, Warnings, warning_code};
 
 use crate::engine::Stopped;
 use crate::engine::queries::Queries;

@@ -13,8 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use highwater_cdc::snapshot::Refusal;
-use highwater_cdc::source::Warnings;
-use highwater_cdc::source::internal::{CodedWarning, warning_code};
+use highwater_cdc::source::{CodedWarning, Warnings, warning_code};
 
 use crate::delivery::{Form, hash_of};
 use crate::engine::EngineSettings;

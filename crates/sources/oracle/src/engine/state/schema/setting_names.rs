@@ -2,8 +2,7 @@
 
 use highwater_cdc::debezium::Signal;
 use highwater_cdc::filter::Patterns;
-use highwater_cdc::source::Warnings;
-use highwater_cdc::source::internal::warning_code;
+use highwater_cdc::source::{Warnings, warning_code};
 
 use super::Schema;
 use crate::schema::LayoutVersion;

@@ -1,5 +1,4 @@
-use highwater_cdc::source::Warnings;
-use highwater_cdc::source::internal::warning_code;
+use highwater_cdc::source::{Warnings, warning_code};
 
 use super::{FIRST_CHUNK, LAST_CHUNK, ONLY_CHUNK, texts};
 use crate::engine::state::{ChunkSpan, OutdatedCopies, REPLACED};

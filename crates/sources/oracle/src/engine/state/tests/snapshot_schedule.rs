@@ -1,8 +1,8 @@
 use std::sync::Arc;
 
-use highwater_cdc::internal::{ReadReason, requested_reads};
 use highwater_cdc::repair::Repair;
 use highwater_cdc::snapshot::{Progress, QueuedSnapshot, Refusal};
+use highwater_cdc::{ReadReason, requested_reads};
 
 use super::{first_offset, settings};
 use crate::Scn;

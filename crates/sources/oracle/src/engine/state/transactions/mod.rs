@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use highwater_cdc::source::Warnings;
-use highwater_connector::remedy::internal::DISCARDS;
+use highwater_connector::remedy::DISCARDS;
 
 use crate::delivery::{KeyOrder, KeyPlan};
 use crate::engine::commit::is_numbered;
