@@ -19,6 +19,9 @@ pub struct TopicList {
 pub struct ListedTopic {
     /// Its name.
     pub name: String,
+    /// Its id. A recreated topic has another one.
+    #[serde(default)]
+    pub id: String,
     /// The number of partitions.
     pub partitions: i32,
     /// Whether it holds the state of Kafka or Highwater.

@@ -90,6 +90,7 @@ async fn list(
     let sizes = topics.cluster.admin.topic_sizes().await.unwrap_or_default();
     let all = all.iter().map(|topic| ListedTopic {
         name: topic.name.clone(),
+        id: topic.id.to_string(),
         partitions: topic.partitions,
         internal: topic.internal || highwater_access::is_internal(&topic.name),
         bytes: sizes.get(&topic.name).map(ToString::to_string),

@@ -118,6 +118,19 @@ impl Inspector {
         })
     }
 
+    /// Returns the id of the sink's pass through a trail, if it has written tables and that trail is not
+    /// the one with `trail_id`.
+    pub(crate) fn pass_of_other_trail(&self, trail_id: Option<&str>) -> Result<Option<String>> {
+        let ledger = Ledger::load(&*self.catalog, &self.settings)?.unwrap_or_default();
+        let is_same_trail = trail_id.is_some() && ledger.topic_id.as_deref() == trail_id;
+        Ok((!is_same_trail && !ledger.tables.is_empty()).then_some(ledger.pass))
+    }
+
+    /// Returns true if the target has the sink's ledger.
+    pub(crate) fn has_ledger(&self) -> Result<bool> {
+        Ok(Ledger::load(&*self.catalog, &self.settings)?.is_some())
+    }
+
     /// Returns the sink's record of what its selection has left out.
     pub(crate) fn omissions(&self) -> Result<Vec<String>> {
         let ledger = Ledger::load(&*self.catalog, &self.settings)?.unwrap_or_default();

@@ -3,13 +3,17 @@
 //! In a compacted topic, a record erases the earlier one of its key. So the sink writes such a topic only if
 //! it has no other producer's records, or if the user has adopted it. Other topics only gain records, which
 //! harms none but Highwater's own.
+//!
+//! An earlier pipeline of the same name has signed its records as this sink does. So in a topic that the sink
+//! has no state of, a signature needs a [`SignatureProof`].
 
 use highwater_cdc::settings::{signals_topic, state_topic};
-use highwater_connector::{ConnectorError, schema_topic};
-use highwater_kafka_client::ErrorCode;
+use highwater_connector::{ConnectorError, Generation, schema_topic};
+use highwater_kafka_client::{ErrorCode, ReadRecord};
 
 use crate::author::{AuthorLookup, RecordAuthor};
 use crate::cluster::{RemoteTopic, TargetCluster};
+use crate::encode::ID_HEADER;
 use crate::error::{Result, cluster_error, unusable_topic};
 use crate::settings::keys::ADOPTED_TOPICS;
 use crate::settings::template::RENAME_TABLE;
@@ -30,6 +34,7 @@ const SAMPLE_OFFSETS: i64 = 1000;
 /// The producer whose records a topic has.
 #[derive(PartialEq, Eq, Debug)]
 enum TopicOccupant {
+    /// Any other producer, or a sink that is gone.
     Program,
     /// The sink that has this state topic.
     OtherSink(String),
@@ -42,6 +47,30 @@ pub(crate) enum TopicConsent {
     /// `kafka.adopted.topics` has the topic, but the entry was meant for an earlier one of its name.
     Stale,
     Missing,
+}
+
+/// The evidence that the records with the sink's signature come from its present source.
+#[derive(Clone, Copy)]
+pub(crate) enum SignatureProof {
+    /// One of them must have this generation, which is a random id of the source's history.
+    Generation(Generation),
+    /// A plan leaves the test to the task of a sink that continues.
+    Deferred,
+    /// A new sink has written nothing.
+    Impossible,
+}
+
+impl SignatureProof {
+    fn is_given_by(self, record: &ReadRecord) -> bool {
+        match self {
+            Self::Generation(generation) => {
+                let id = record.header(ID_HEADER);
+                id.is_some_and(|id| id.starts_with(generation.to_string().as_bytes()))
+            }
+            Self::Deferred => true,
+            Self::Impossible => false,
+        }
+    }
 }
 
 async fn exists(cluster: &TargetCluster, topic: &str) -> Result<bool> {
@@ -85,6 +114,17 @@ pub(crate) async fn reject_highwaters(
     Ok(())
 }
 
+/// Fails if a table would get one of Highwater's own topics.
+pub(crate) async fn reject_highwaters_for_table(
+    cluster: &TargetCluster,
+    topic: &str,
+) -> Result<()> {
+    if is_highwaters(cluster, topic).await? {
+        return Err(belongs_to_highwater(topic, RENAME_TABLE));
+    }
+    Ok(())
+}
+
 fn belongs_to_highwater(topic: &str, remedy: &str) -> ConnectorError {
     unusable_topic(format!("topic {topic} has Highwater's own trail or state"), remedy)
 }
@@ -97,12 +137,13 @@ pub(crate) async fn refusal(
     topic: &str,
     remote: Option<&RemoteTopic>,
     consent: TopicConsent,
+    proof: SignatureProof,
 ) -> Result<Option<ConnectorError>> {
     if is_highwaters(cluster, topic).await? {
         return Ok(Some(belongs_to_highwater(topic, RENAME_TABLE)));
     }
     let Some(remote) = remote.filter(|it| it.is_compacted) else { return Ok(None) };
-    let occupant = find_occupant(cluster, authors, remote).await?;
+    let occupant = find_occupant(cluster, authors, remote, proof).await?;
     Ok(occupant.and_then(|occupant| occupant.refusal(topic, consent)))
 }
 
@@ -111,14 +152,20 @@ async fn find_occupant(
     cluster: &TargetCluster,
     authors: &mut AuthorLookup,
     topic: &RemoteTopic,
+    proof: SignatureProof,
 ) -> Result<Option<TopicOccupant>> {
     let mut occupant = None;
+    let mut has_signed_rows = false;
+    let mut is_proven = false;
     for (partition, mut unread) in (0..).zip(cluster.extents(topic).await?) {
         while !unread.is_empty() {
             let records = cluster.next_records(&topic.name, partition, &mut unread).await?;
             for record in &records {
                 match authors.author_of(record).await? {
-                    RecordAuthor::ThisSink => {}
+                    RecordAuthor::ThisSink => {
+                        has_signed_rows |= record.value.is_some();
+                        is_proven |= proof.is_given_by(record);
+                    }
                     RecordAuthor::Program => occupant = Some(TopicOccupant::Program),
                     RecordAuthor::OtherSink(state_topic) => {
                         return Ok(Some(TopicOccupant::OtherSink(state_topic.to_owned())));
@@ -129,6 +176,9 @@ async fn find_occupant(
                 unread.start = unread.start.max(unread.end - SAMPLE_OFFSETS);
             }
         }
+    }
+    if has_signed_rows && !is_proven {
+        return Ok(Some(TopicOccupant::Program));
     }
     Ok(occupant)
 }

@@ -1,12 +1,19 @@
-//! Lists a source connector's tables, and requests their snapshots.
+//! Identifies a source connector's trail, lists its tables, and requests their snapshots.
 
 use highwater_api::snapshots::SnapshotRequest;
-use highwater_api::topics::SourceTables;
+use highwater_api::topics::{SourceTables, TopicList};
 use http::Method;
 use serde_json::json;
 
 use super::{Server, fetch, own_path};
 use crate::error::{CommandError, Exit};
+
+/// Returns the id of a trail, or `None` if it does not exist. A target whose checkpoint has that id is a
+/// copy of this source, and not of an earlier one with its name.
+pub async fn trail_id(api: &dyn Server, trail: &str) -> Result<Option<String>, CommandError> {
+    let list: TopicList = fetch(api, "/highwater/v1/topics").await?;
+    Ok(list.topics.into_iter().find(|topic| topic.name == trail).map(|topic| topic.id))
+}
 
 /// Returns the names of the tables for which a source connector has published a schema.
 pub async fn described_tables(

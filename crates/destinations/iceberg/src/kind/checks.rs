@@ -11,9 +11,9 @@ use highwater_pipeline_traits::remedy;
 use highwater_pipeline_traits::remedy::{Choice, RENAME, Remedy};
 use highwater_pipeline_traits::selection::qualified;
 use highwater_pipeline_traits::server::Server;
+use highwater_pipeline_traits::server::tables::trail_id;
 use highwater_pipeline_traits::text::{plain, printable};
 use highwater_verify::{Database, Engine, Listed};
-use serde_json::Value;
 
 use super::lake::{LakeReader, NAMESPACE};
 use crate::settings::{DEFAULT_DECIMAL, STRING_COLUMNS, column_key, table_key};
@@ -140,31 +140,60 @@ pub(super) fn refuse_collisions(lake: &LakeReader, tables: &[Listed]) -> Result<
     Ok(())
 }
 
-/// Fails if a sink of the same name has written the target from another cluster. The sink checks
-/// this too, but by then the source would hold a replication slot.
-pub(super) async fn refuse_other_cluster(
+/// Fails if another sink of the same name has written the target, because a name is no proof (rule R14).
+///
+/// The sink checks the cluster too, but by then the source would hold a replication slot. Only a plan can
+/// tell a new sink from one whose trail was recreated.
+pub(super) async fn refuse_other_owner(
     api: &dyn Server,
     lake: &LakeReader,
-    sink: &Value,
+    draft: &Draft,
 ) -> Result<(), CommandError> {
-    let Some(owner) = lake.state()?.cluster else { return Ok(()) };
-    if sink[REPLACED_CLUSTER] == owner || api.get("/").await?["kafka_cluster_id"] == owner {
+    let consent = &draft.sink_config[REPLACED_CLUSTER];
+    if let Some(cluster) = lake.state()?.cluster
+        && api.get("/").await?["kafka_cluster_id"] != cluster
+    {
+        if *consent == cluster {
+            return Ok(());
+        }
+        let what = format!(
+            "the target belongs to a connector {} of another server or data folder",
+            draft.sink
+        );
+        let resume = "to continue that pipeline, use its --url or --data-dir; ";
+        return Err(rejected(&what, other_owner_remedy(resume, &cluster)));
+    }
+    if draft.stored_sink.is_some() || draft.options.is_takeover {
         return Ok(());
     }
-    let what = format!(
-        "the target belongs to a connector {} of another server or data folder",
-        plain(&sink["name"])
-    );
+
+    // A takeover begins a new pass, so a consent that stays in a file is not used again (rule R15).
+    let trail = trail_id(api, &draft.trail).await?;
+    match lake.pass_of_other_trail(trail.as_deref())? {
+        Some(pass) if *consent != pass => {
+            let what = format!(
+                "the target has the tables of an earlier connector {}, which may have copied another source",
+                draft.sink
+            );
+            Err(rejected(&what, other_owner_remedy("", &pass)))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Returns the choices for another sink's target. `consent` is the id that allows overwriting it.
+fn other_owner_remedy(first_choice: &'static str, consent: &str) -> Remedy {
     let mut remedy = remedy![
-        "to continue that pipeline, use its --url or --data-dir; to keep both, ",
+        first_choice,
+        "to keep both, ",
         RENAME,
         Remedy::from(" ").in_file(" and add "),
         sink_setting(NAMESPACE, "NAME"),
         "; to overwrite its tables, add ",
-        sink_setting(REPLACED_CLUSTER, &owner)
+        sink_setting(REPLACED_CLUSTER, consent)
     ];
     "choose another location".clone_into(&mut remedy.form);
-    Err(rejected(&what, remedy))
+    remedy
 }
 
 /// Names a setting whose key or value may come from the source or the lake.
@@ -175,12 +204,19 @@ fn sink_setting(key: &str, value: &str) -> Choice {
 /// Fails if the name of a table's copy belongs to a table that this sink did not create.
 pub(super) fn refuse_foreign_tables(
     lake: &LakeReader,
-    sink: &str,
+    draft: &Draft,
     tables: &[Listed],
 ) -> Result<(), CommandError> {
+    // Without a ledger, only the name connects a new sink with a table.
+    let may_continue = draft.stored_sink.is_some()
+        || draft.options.is_takeover
+        || !draft.sink_config[REPLACED_CLUSTER].is_null()
+        || lake.has_ledger()?;
+
     for source in tables.iter().map(|table| qualified(&table.name)) {
         let owner = match lake.table(&source)?.map(|table| table.connector) {
-            Some(Some(other)) if other != sink => format!("connector {other} writes it"),
+            Some(Some(other)) if other != draft.sink => format!("connector {other} writes it"),
+            Some(Some(other)) if !may_continue => format!("an earlier connector {other} wrote it"),
             Some(None) => "Highwater did not create it".to_owned(),
             _ => continue,
         };

@@ -135,6 +135,17 @@ impl LakeReader {
         block_in_place(|| self.0.has_copy(source)).map_err(unreadable)
     }
 
+    pub(super) fn pass_of_other_trail(
+        &self,
+        trail_id: Option<&str>,
+    ) -> Result<Option<String>, Error> {
+        block_in_place(|| self.0.pass_of_other_trail(trail_id)).map_err(unreadable)
+    }
+
+    pub(super) fn has_ledger(&self) -> Result<bool, Error> {
+        block_in_place(|| self.0.has_ledger()).map_err(unreadable)
+    }
+
     pub(super) const fn commit_interval(&self) -> Duration {
         self.0.commit_interval()
     }

@@ -28,7 +28,7 @@ use serde_json::{Map, Value};
 
 use super::checks::{
     PUBLISH_GENERATED, needs_generated, refuse_collisions, refuse_foreign_tables,
-    refuse_other_cluster, warn_of_columns,
+    refuse_other_owner, warn_of_columns,
 };
 use super::lake::{LakeReader, LakeTarget, NAMESPACE, PLACE_KEYS, UNFIT_VALUES, WAREHOUSE};
 use super::published::PublicationCheck;
@@ -244,17 +244,17 @@ impl Target for IcebergTarget {
         }
         self.lake = self.open(api.operator(), draft)?;
         let Some(lake) = &self.lake else { return Ok(()) };
-        refuse_other_cluster(api, lake, &draft.sink_config).await?;
+        refuse_other_owner(api, lake, draft).await?;
         refuse_collisions(lake, draft.tables.as_deref().unwrap_or_default())?;
         self.refuse_other_names(api.operator(), draft)?;
 
         let mut new_tables = draft.tables.clone().unwrap_or_default();
         if draft.stored_sink.is_none() {
-            return refuse_foreign_tables(lake, &draft.sink, &new_tables);
+            return refuse_foreign_tables(lake, draft, &new_tables);
         }
         let copied = copied_tables(api, draft).await?;
         new_tables.retain(|it| it.ancestors.is_empty() && !copied.contains(&qualified(&it.name)));
-        refuse_foreign_tables(lake, &draft.sink, &new_tables)
+        refuse_foreign_tables(lake, draft, &new_tables)
             .or_else(|it| refuse_or_warn(api.operator(), it))
     }
 

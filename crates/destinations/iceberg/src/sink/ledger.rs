@@ -22,9 +22,9 @@ pub(crate) struct Ledger {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) clusters: Vec<String>,
     /// The id of this pass through the topic. The offsets of different passes are unrelated.
-    pub(super) pass: String,
+    pub(crate) pass: String,
     pub(super) topic: Option<String>,
-    topic_id: Option<String>,
+    pub(crate) topic_id: Option<String>,
     /// All tables have the effects of the records before this offset.
     pub(crate) next_offset: Option<i64>,
     last_record: Option<LastRecord>,

@@ -12,7 +12,9 @@ use crate::cluster::{
     MAX_MESSAGE_BYTES, RemoteTopic, TargetCluster, compaction_warning, max_record_bytes,
 };
 use crate::error::{Result, cluster_error, invalid_setting, unusable_topic};
-use crate::occupancy::{self, TopicConsent, reject_highwaters};
+use crate::occupancy::{
+    self, SignatureProof, TopicConsent, reject_highwaters, reject_highwaters_for_table,
+};
 use crate::settings::debezium::SIDE_TOPIC_SETTINGS;
 use crate::settings::keys::{ADOPTED_TOPICS, STATE_TOPIC, TOPIC_CONFIG_PREFIX};
 use crate::settings::route::target_of;
@@ -28,6 +30,17 @@ pub(super) struct PlannedTable {
     /// The qualified name after the destination's renames.
     pub(super) target_name: String,
     pub(super) has_key: bool,
+}
+
+/// The past of the sink that a plan checks.
+pub(super) enum PlannedSink {
+    Stored,
+    /// `--recover` creates it in place of a lost one.
+    Recovered,
+    /// `trail_id` is `None` if the source is new too.
+    New {
+        trail_id: Option<String>,
+    },
 }
 
 pub(super) struct ClusterCheck<'a> {
@@ -46,10 +59,18 @@ impl<'a> ClusterCheck<'a> {
         Self { operator, settings, trail, cluster: TargetCluster::new(settings) }
     }
 
-    pub(super) async fn run(&self, tables: &[PlannedTable], is_new: bool) -> Result<()> {
+    pub(super) async fn run(&self, tables: &[PlannedTable], sink: &PlannedSink) -> Result<()> {
+        let is_new = !matches!(sink, PlannedSink::Stored);
         let state_topic = self.settings.state_topic(self.trail);
         let topics = self.topic_names(tables, &state_topic.name)?;
         self.check_brokers().await?;
+        // These come first, because no login may write them, and a grant is the wrong remedy.
+        if is_new {
+            reject_highwaters(&self.cluster, &state_topic.name, STATE_TOPIC).await?;
+            for name in &topics {
+                reject_highwaters_for_table(&self.cluster, target_of(name)).await?;
+            }
+        }
 
         let state = match self.existing_topic(&state_topic).await? {
             Some(topic) => {
@@ -62,10 +83,13 @@ impl<'a> ClusterCheck<'a> {
                 SinkState::default()
             }
         };
+        if let PlannedSink::New { trail_id } = sink {
+            self.reject_earlier_pipeline(&state, &state_topic.name, trail_id.as_deref()).await?;
+        }
+
         // The permission for the transactional id can only be tested by using it, which would fence a
         // running sink. So only a new sink is tested.
         if is_new && state.checkpoint.is_none() {
-            reject_highwaters(&self.cluster, &state_topic.name, STATE_TOPIC).await?;
             TargetCluster::open_writer(self.settings, &state_topic.name).await?;
         }
 
@@ -82,6 +106,36 @@ impl<'a> ClusterCheck<'a> {
         for unused in unused_topics(&self.settings.adopted_topics, &topics) {
             self.operator
                 .warn(&format!("{ADOPTED_TOPICS} lists {unused}, which is no table's topic"));
+        }
+        Ok(())
+    }
+
+    /// Fails if a new sink would inherit the right to replace records from an earlier one of its name. Only
+    /// the same trail proves that both copy the same source (rule R14).
+    async fn reject_earlier_pipeline(
+        &self,
+        state: &SinkState,
+        state_topic: &str,
+        trail_id: Option<&str>,
+    ) -> Result<()> {
+        if trail_id.is_some() && state.applied().topic_id.as_deref() == trail_id {
+            return Ok(());
+        }
+
+        for (name, earlier) in &state.topics {
+            let name = target_of(name);
+            let Some(topic) = self.cluster.describe(name).await? else { continue };
+            if topic.is_compacted || earlier.owned_until.is_some() {
+                let what = format!(
+                    "topic {name} has the rows of an earlier destination of this name, which may have \
+                     copied another source"
+                );
+                let remedy = format!(
+                    "use other topics, and set {STATE_TOPIC} to an unused name; or, to replace those rows, \
+                     delete the state topic {state_topic}, and add the topics to {ADOPTED_TOPICS}"
+                );
+                return Err(unusable_topic(what, &remedy));
+            }
         }
         Ok(())
     }
@@ -191,8 +245,13 @@ impl<'a> ClusterCheck<'a> {
             self.operator.warn(&compaction_warning(name));
         }
 
+        let proof = match is_new_sink && state.checkpoint.is_none() {
+            true => SignatureProof::Impossible,
+            false => SignatureProof::Deferred,
+        };
+        let refusal =
+            if is_known { None } else { self.refusal(name, existing.as_ref(), proof).await? };
         // A table that is already held must not keep the rest of a file from being applied.
-        let refusal = if is_known { None } else { self.refusal(name, existing.as_ref()).await? };
         match &refusal {
             Some(error) if is_new_sink => return Err(error.clone()),
             Some(ConnectorError { what, remedy, .. }) => {
@@ -233,11 +292,12 @@ impl<'a> ClusterCheck<'a> {
         &self,
         name: &str,
         existing: Option<&RemoteTopic>,
+        proof: SignatureProof,
     ) -> Result<Option<ConnectorError>> {
         let is_adopted = self.settings.is_adopted(name);
         let consent = if is_adopted { TopicConsent::Given } else { TopicConsent::Missing };
         let mut authors = AuthorLookup::new(self.cluster.clone(), self.settings, self.trail);
-        occupancy::refusal(&self.cluster, &mut authors, name, existing, consent).await
+        occupancy::refusal(&self.cluster, &mut authors, name, existing, consent, proof).await
     }
 
     fn report_limit(&self, limit: usize, topic: &str) {

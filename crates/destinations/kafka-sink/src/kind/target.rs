@@ -18,11 +18,12 @@ use highwater_pipeline_traits::kind::{
 };
 use highwater_pipeline_traits::operator::Operator;
 use highwater_pipeline_traits::server::Server;
+use highwater_pipeline_traits::server::tables::trail_id;
 use highwater_pipeline_traits::text::plain;
 use highwater_sink_task::selection::{EXCLUDED_COLUMNS, INCLUDED_TABLES};
 use serde_json::{Map, Value};
 
-use super::checks::{ClusterCheck, PlannedTable};
+use super::checks::{ClusterCheck, PlannedSink, PlannedTable};
 use super::verifier::TopicVerifier;
 use super::whole_rows::{Omissions, is_outermost};
 use super::{CommandResult, command_error, key_columns, read_settings, registry, settings_of};
@@ -198,8 +199,13 @@ impl Target for KafkaTarget {
             self.tables.retain(|table| lists_tables && !outbox.has_table(&table.name, None));
         }
 
+        let sink = match draft.stored_sink {
+            Some(_) => PlannedSink::Stored,
+            None if draft.options.is_takeover => PlannedSink::Recovered,
+            None => PlannedSink::New { trail_id: trail_id(api, &draft.trail).await? },
+        };
         let check = ClusterCheck::new(operator, &settings, &draft.trail);
-        check.run(&self.tables, draft.stored_sink.is_none()).await.map_err(command_error)
+        check.run(&self.tables, &sink).await.map_err(command_error)
     }
 }
 

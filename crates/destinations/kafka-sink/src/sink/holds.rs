@@ -190,9 +190,9 @@ impl Publisher {
     }
 
     /// Returns the reason why the topic of a table cannot be written now.
-    async fn refusal(&mut self, layout: &TopicLayout) -> Result<Option<ConnectorError>> {
+    async fn refusal(&mut self, layout: &TopicLayout, hw: &Hw) -> Result<Option<ConnectorError>> {
         match self.collision(layout) {
-            None => self.topics.refusal(layout, &self.trail.topic).await,
+            None => self.topics.refusal(layout, &self.trail.topic, hw.generation).await,
             collision => Ok(collision),
         }
     }
@@ -206,10 +206,10 @@ impl Publisher {
     ) -> Result<bool> {
         let error = match self.holds.of_topic(&layout.topic) {
             Some(earlier) => Some(earlier.error.clone()),
-            None if !layout.content.is_dropped => self.refusal(layout).await?,
+            None if !layout.content.is_dropped => self.refusal(layout, &event.hw).await?,
             None if !self.topics.states().contains_key(&*layout.topic) => None,
             // Somebody else's topic has none of the dropped table's keys, so nothing has to wait.
-            None => match self.refusal(layout).await? {
+            None => match self.refusal(layout, &event.hw).await? {
                 Some(error) if error.code == TOPIC_REJECTED => return Ok(true),
                 _ => None,
             },
@@ -264,7 +264,7 @@ impl Publisher {
             let Some(event) = decode_again(record, hw) else { return Ok(false) };
             return self.would_publish(record, &event).await;
         };
-        if self.refusal(layout).await?.is_some() {
+        if self.refusal(layout, hw).await?.is_some() {
             return Ok(false);
         }
 

@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use highwater_connector::ConnectorError;
+use highwater_connector::{ConnectorError, Generation};
 use highwater_kafka_client::OutgoingRecord;
 use highwater_keyed_sink::{CopyEvent, Defect};
 
@@ -18,7 +18,7 @@ use crate::author::AuthorLookup;
 use crate::cluster::{RemoteTopic, TargetCluster, TopicRights};
 use crate::encode::TopicLayout;
 use crate::error::{Result, unusable_topic};
-use crate::occupancy::{self, TopicConsent};
+use crate::occupancy::{self, SignatureProof, TopicConsent};
 use crate::settings::KafkaSinkSettings;
 use crate::settings::debezium::SideTopicNames;
 use crate::settings::route::target_of;
@@ -137,11 +137,12 @@ impl TopicSet {
     }
 
     /// Returns the reason why the topic of a table cannot be written: the cluster would refuse it, or it is
-    /// somebody else's.
+    /// somebody else's. `generation` is that of the table's record.
     pub(super) async fn refusal(
         &mut self,
         layout: &TopicLayout,
         trail: &str,
+        generation: Generation,
     ) -> Result<Option<ConnectorError>> {
         let topic = self.settings.table_topic(&layout.target, !layout.content.key.is_empty());
         // A copy reads a topic that is new to it, to learn whether it is empty.
@@ -168,7 +169,16 @@ impl TopicSet {
         }
 
         let mut authors = AuthorLookup::new(self.cluster.clone(), &self.settings, trail);
-        occupancy::refusal(&self.cluster, &mut authors, &topic.name, remote.as_ref(), consent).await
+        let proof = SignatureProof::Generation(generation);
+        occupancy::refusal(
+            &self.cluster,
+            &mut authors,
+            &topic.name,
+            remote.as_ref(),
+            consent,
+            proof,
+        )
+        .await
     }
 
     /// Returns true if the sink has a state of this very topic, for any of the tables that share it.
