@@ -108,22 +108,34 @@ class Variants(ReferencesTest):
         self.verify()
         self.export_has_empty_plan()
 
-    def test_stored_documents_are_rebuilt_from_the_file(self):
+    def test_a_later_foreign_key_rebuilds_the_documents_from_the_file(self):
         self.nest(documents=INVOICES)
         self.equals_join(INVOICES_SQL.replace("a.number", "a.id"), "invoices")
         file_id = self.row_file().stat().st_ino
 
         self.sql(FOREIGN_KEY)
-        self.highwater("connector", "restart", SINK)
         self.equals_join(INVOICES_SQL, "invoices")
         self.assertEqual(self.row_file().stat().st_ino, file_id)
+        self.verify()
+
+    def test_verify_rejects_a_join_that_contradicts_a_foreign_key(self):
+        self.nest(documents=INVOICES)
+        self.equals_join(INVOICES_SQL.replace("a.number", "a.id"), "invoices")
+        self.highwater("connector", "stop", SINK)
+        self.eventually("the task ends", lambda: not self.server.rest("GET", f"/connectors/{SINK}/status")["tasks"])
+        self.sql(FOREIGN_KEY)
+        done = self.server.run(["pipeline", "verify", "shop", "--recheck=0s"])
+        self.assertNotEqual(done.returncode, 0)
+        self.assertIn("than its foreign key names", done.stdout + done.stderr)
+
+        self.highwater("connector", "resume", SINK)
+        self.equals_join(INVOICES_SQL, "invoices")
         self.verify()
 
     def test_stored_documents_stop_until_they_get_the_referenced_column(self):
         self.nest(documents=INVOICES, columns={"accounts": ["id", "name"]})
         self.eventually("the documents exist", lambda: self.store.rows("invoices"))
         self.sql(FOREIGN_KEY)
-        self.restart()
         self.reports("refers to column number")
 
         self.nest(documents=INVOICES)

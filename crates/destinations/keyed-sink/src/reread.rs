@@ -87,6 +87,11 @@ impl Rereads {
         }
     }
 
+    /// Lets a table be requested at once, because the cause of its defect has gone.
+    pub(crate) fn end_pause(&mut self, table: &str) {
+        self.requests.remove(table);
+    }
+
     /// Requests the reads that are due. `wanted` has the defects as of the sink's position
     /// `next_offset`. Returns the wanted tables that are uncaptured. Only the call that consumes a
     /// sample returns any, so the caller must remember them.

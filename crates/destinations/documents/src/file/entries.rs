@@ -38,12 +38,14 @@ pub(crate) enum Area {
     ChangedValues { root: u32, node: usize },
     /// The ids of the root rows whose documents the target may lack.
     Marks(u32),
+    /// The ids of the root rows whose documents the target has not accepted, although they may be good.
+    Postponed(u32),
     /// The ids that the target should have. It is filled only while extra documents are searched for.
     TargetIds,
 }
 
 impl Area {
-    /// Returns an entry's key in the map. A change of this layout needs a new `FORMAT` in the catalog.
+    /// Returns an entry's key in the map. A change of an area's layout needs a new `FORMAT` in the catalog.
     fn key(self, text: &str) -> Vec<u8> {
         let (kind, table, node) = match self {
             Self::Catalog => (0, 0, 0),
@@ -54,6 +56,7 @@ impl Area {
             Self::ChangedValues { root, node } => (5, root, node),
             Self::Marks(root) => (6, root, 0),
             Self::TargetIds => (7, 0, 0),
+            Self::Postponed(root) => (8, root, 0),
         };
         // `MAX_MEMBERS` keeps a node's position within a byte.
         [&[kind, node as u8][..], &table.to_be_bytes(), text.as_bytes()].concat()
@@ -134,6 +137,10 @@ impl<'a> Entries<'a> {
             self.reporter.step().map_err(FileError::Stopped)?;
             last = keys.pop();
         }
+    }
+
+    pub(crate) fn is_empty(&self, area: Area) -> FileResult<bool> {
+        Ok(self.keys(area, "", None, 1)?.is_empty())
     }
 
     pub(crate) fn clear(&mut self, area: Area) -> FileResult<()> {

@@ -67,7 +67,7 @@ impl<'a> Binder<'a> {
         is_uncaptured.then(|| {
             format!(
                 "its documents need table {source}, which the source does not capture; capture it, \
-                 or remove it from `documents`"
+                 or remove it from `documents`; if it was renamed, write its new name there"
             )
         })
     }

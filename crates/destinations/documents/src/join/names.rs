@@ -7,8 +7,9 @@
 //! The columns to which a member's `by` refers are not in the outline. They are remembered here, and followed
 //! in the same way.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use highwater_connector::TableDescription;
 use highwater_keyed_sink::keyed::layer::{CopiedTable, SavedState};
 use highwater_pipeline_traits::kind::{DocumentOutline, OutlineMember};
 use serde::{Deserialize, Serialize};
@@ -97,6 +98,22 @@ impl KnownIds {
             table: referred.to_owned(),
             to,
         }));
+    }
+
+    /// Takes the id of a table from the source's descriptions, because a rename can precede the table's first
+    /// record. Returns true if the id is new. A name that several tables have had identifies none of them.
+    pub(crate) fn learn_id(&mut self, name: &str, descriptions: &[TableDescription]) -> bool {
+        let known = self.0.entry(name.to_owned()).or_default();
+        if known.id.is_some() {
+            return false;
+        }
+
+        let named = descriptions.iter().filter(|it| it.table == name);
+        let ids: BTreeSet<_> = named.filter_map(|it| it.identity.id.as_ref()).collect();
+        if ids.len() == 1 {
+            known.id = ids.into_iter().next().cloned();
+        }
+        known.id.is_some()
     }
 
     /// Returns the table that has `name`, or else the one that had it last. If another table has

@@ -22,7 +22,7 @@ use highwater_keyed_sink::keyed::{KeyedStore, Opened, Space};
 use highwater_sink_task::ReplacingRead;
 use redb::Durability;
 
-use super::delivery::{Delivery, Output, Postponed};
+use super::delivery::{Delivery, Output};
 use super::outputs::Outputs;
 use super::placement::Placed;
 use super::renames::renamed_table;
@@ -43,7 +43,7 @@ impl<S: KeyedStore> Session<S> {
             return Ok(());
         };
         if std::mem::take(&mut self.needs_mask_check) {
-            self.check_source_masks().await?;
+            self.review_descriptions().await?;
         }
 
         self.is_repairing = false;
@@ -125,6 +125,7 @@ impl<S: KeyedStore> Session<S> {
                 self.file
                     .with_entries(move |entries| {
                         join.unlink_all(entries)?;
+                        entries.clear(Area::Postponed(join.root()))?;
                         entries.clear(Area::Marks(join.root()))
                     })
                     .await?;
@@ -167,7 +168,7 @@ impl<S: KeyedStore> Session<S> {
         let obsolete = self.obsolete_copies(rows);
         let has_removals = !obsolete.is_empty() || !self.exposed.is_empty();
         // Step 2 is needed only if the documents in the target will change.
-        if has_resend || has_removals || self.has_marks(ready.values()).await? {
+        if has_resend || has_removals || self.has_unsent_documents(ready.values()).await? {
             self.commit_target(self.target.state.clone(), self.catalog.counter_before_delivery())
                 .await?;
         }
@@ -217,12 +218,17 @@ impl<S: KeyedStore> Session<S> {
         self.target.commit(state, counter, &self.catalog, &self.outputs.outline).await
     }
 
-    async fn has_marks(&mut self, joins: impl Iterator<Item = &Join> + Send) -> Result<bool> {
+    async fn has_unsent_documents(
+        &mut self,
+        joins: impl Iterator<Item = &Join> + Send,
+    ) -> Result<bool> {
         let roots: Vec<_> = joins.map(Join::root).collect();
         self.file
             .with_entries(move |entries| {
                 for root in roots {
-                    if !entries.keys(Area::Marks(root), "", None, 1)?.is_empty() {
+                    if !entries.is_empty(Area::Marks(root))?
+                        || !entries.is_empty(Area::Postponed(root))?
+                    {
                         return Ok(true);
                     }
                 }
@@ -273,22 +279,30 @@ impl<S: KeyedStore> Session<S> {
         self.target.sent.insert(name.clone(), sent);
 
         let marks = Area::Marks(join.root());
+        let postponed = Area::Postponed(join.root());
         let output = Arc::new(Output { join, copy });
         let needs_resend = std::mem::take(&mut self.catalog.table(name).needs_resend);
-        let postponed = match placed {
+        match placed {
             Placed::Intact if !needs_resend => self.delivery(&output).send_marked().await?,
             placed => self.resend(root, &output, placed).await?,
-        };
+        }
 
-        // The file commits this only in step 4, after the target has confirmed the documents. Those
-        // that it has postponed stay marked, so that the next commit retries them.
-        self.needs_commit |= !postponed.is_empty();
-        self.file
+        // The file commits this only in step 4, after the target has confirmed the documents.
+        let has_postponed = self
+            .file
             .with_entries(move |entries| {
                 entries.clear(marks)?;
-                postponed.iter().try_for_each(|id| entries.add(marks, id))
+                Ok(!entries.is_empty(postponed)?)
             })
-            .await
+            .await?;
+
+        let mut progress = self.retries.remove(name).unwrap_or_default();
+        if has_postponed {
+            self.delivery(&output).retry_postponed(&mut progress).await?;
+            self.retries.insert(name.clone(), progress);
+            self.needs_commit = true;
+        }
+        Ok(())
     }
 
     /// Removes the documents without a root row, and sends all others. An outdated container, which
@@ -298,7 +312,7 @@ impl<S: KeyedStore> Session<S> {
         root: &CopiedTable,
         output: &Arc<Output>,
         placed: Placed,
-    ) -> Result<Postponed> {
+    ) -> Result<()> {
         let copy = &output.copy;
         // Noted first, so that a container that vanishes during the writes counts as lost.
         self.target.note_instance(copy).await?;
@@ -315,16 +329,16 @@ impl<S: KeyedStore> Session<S> {
             (Placed::Outdated, None) => self.target.store.begin_replacement(copy).await?,
             _ => Space::Rows,
         };
-        let postponed = self.delivery(output).send_all(space, kept).await?;
+        self.delivery(output).send_all(space, kept).await?;
         if space == Space::Rows {
-            return Ok(postponed);
+            return Ok(());
         }
 
         self.target.store.end_replacement(copy).await?;
         if let Opened::Refused(reason) = self.target.store.open(copy).await? {
             return Err(S::ERRORS.interrupted(reason));
         }
-        self.target.note_instance(copy).await.map(|()| postponed)
+        self.target.note_instance(copy).await
     }
 
     fn delivery(&mut self, output: &Arc<Output>) -> Delivery<'_, S> {

@@ -7,12 +7,17 @@
 //!
 //! The root's *copy* is its documents in the target. `record` is the sink's stored description of
 //! that copy, which lists the rejected documents for the status.
+//!
+//! A *postponed* document may be good, although the target has not accepted it. The file keeps its id apart
+//! from the marks, so that its retries neither delay other documents nor share a failing request with them.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use highwater_keyed_sink::keyed::layer::{Claimant, RejectedRows, key_label};
 use highwater_keyed_sink::keyed::{IdPage, KeyedStore, Space, Table, Write};
 use highwater_sink_task::{KeptRows, Removal, ReplacingRead, review};
+use tokio::time::Instant;
 
 use super::target::{Target, complete_state};
 use crate::Result;
@@ -23,8 +28,19 @@ use crate::setting::MAX_DOCUMENT_BYTES;
 const PAGE_DOCUMENTS: usize = 5_000;
 const PAGE_BYTES: usize = 8 << 20;
 
-/// The file's ids of the rows whose documents the target has not accepted, although they may be good.
-pub(super) type Postponed = Vec<String>;
+/// The size of a retry's first page. It is small enough for Meilisearch to find each good document in it.
+const RETRY_DOCUMENTS: usize = 16;
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// The pause after a slow retry, as a multiple of its duration.
+const RETRY_PAUSE_FACTOR: u32 = 4;
+
+/// The time and the place at which the retries of one copy's postponed documents continue.
+#[derive(Default)]
+pub(super) struct RetryProgress {
+    due: Option<Instant>,
+    /// The file's id of the last row that was retried.
+    last: Option<String>,
+}
 
 /// The root rows whose documents are sent.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -32,6 +48,7 @@ enum Scope {
     Marked,
     /// The marked ones that no longer exist.
     Deleted,
+    Postponed,
     All,
 }
 
@@ -69,13 +86,23 @@ impl Output {
         self.join.root_key(id).map(|key| self.copy.address.ids.id(&key))
     }
 
-    /// Builds the writes for the rows of `scope` whose ids in the file follow `after`.
-    fn page(&self, entries: &Entries<'_>, scope: Scope, after: Option<&str>) -> FileResult<Page> {
+    /// Builds the writes for at most `limit` rows of `scope` whose ids in the file follow `after`.
+    fn page(
+        &self,
+        entries: &Entries<'_>,
+        scope: Scope,
+        after: Option<&str>,
+        limit: usize,
+    ) -> FileResult<Page> {
         let root = self.join.root();
-        let area = if scope == Scope::All { Area::Rows(root) } else { Area::Marks(root) };
+        let area = match scope {
+            Scope::Marked | Scope::Deleted => Area::Marks(root),
+            Scope::Postponed => Area::Postponed(root),
+            Scope::All => Area::Rows(root),
+        };
         let mut page = Page::default();
         let mut bytes = 0;
-        for id in entries.keys(area, "", after, PAGE_DOCUMENTS)? {
+        for id in entries.keys(area, "", after, limit)? {
             if bytes >= PAGE_BYTES {
                 break;
             }
@@ -134,8 +161,38 @@ pub(super) struct Delivery<'a, S> {
 }
 
 impl<S: KeyedStore> Delivery<'_, S> {
-    pub(super) async fn send_marked(&mut self) -> Result<Postponed> {
+    pub(super) async fn send_marked(&mut self) -> Result<()> {
         self.send(Scope::Marked, Space::Rows).await
+    }
+
+    /// Sends postponed documents again, if that is due. The pages grow while the target accepts them. The
+    /// first failure ends the retry, and the next one continues after that page.
+    pub(super) async fn retry_postponed(&mut self, progress: &mut RetryProgress) -> Result<()> {
+        let began = Instant::now();
+        if progress.due.is_some_and(|due| began < due) {
+            return Ok(());
+        }
+
+        let mut limit = RETRY_DOCUMENTS;
+        let mut may_start_over = progress.last.is_some();
+        loop {
+            let page = self.page(Scope::Postponed, progress.last.take(), limit).await?;
+            if page.last.is_none() {
+                if std::mem::take(&mut may_start_over) {
+                    continue;
+                }
+                break;
+            }
+            progress.last.clone_from(&page.last);
+            if self.send_page(page, Space::Rows).await? > 0 {
+                break;
+            }
+            limit = PAGE_DOCUMENTS.min(limit * 2);
+        }
+
+        let pause = RETRY_INTERVAL.max(began.elapsed() * RETRY_PAUSE_FACTOR);
+        progress.due = Some(Instant::now() + pause);
+        Ok(())
     }
 
     /// Removes the documents without a root row, or returns the reason why the guard keeps them.
@@ -147,42 +204,60 @@ impl<S: KeyedStore> Delivery<'_, S> {
     }
 
     /// Sends every document. `kept` is the result of [`Self::remove_extra`].
-    pub(super) async fn send_all(
-        &mut self,
-        space: Space,
-        kept: Option<KeptRows>,
-    ) -> Result<Postponed> {
+    pub(super) async fn send_all(&mut self, space: Space, kept: Option<KeptRows>) -> Result<()> {
         // Every document is sent again, so those that are still rejected are recorded again.
         if let Some(record) = self.target.copies.get_mut(&self.output.copy.name) {
             record.state = complete_state(kept);
             record.rejected = RejectedRows::default();
         }
+        let postponed = Area::Postponed(self.output.join.root());
+        self.file.with_entries(move |entries| entries.clear(postponed)).await?;
         self.send(Scope::All, space).await
     }
 
     /// Sends the documents of `scope` to `space`, which is the copy itself or its replacement.
-    async fn send(&mut self, scope: Scope, space: Space) -> Result<Postponed> {
-        let mut postponed = Postponed::new();
-        let mut last: Option<String> = None;
+    async fn send(&mut self, scope: Scope, space: Space) -> Result<()> {
+        let mut last = None;
         loop {
-            self.claimant.reporter.step()?;
-            let output = Arc::clone(&self.output);
-            let page = self
-                .file
-                .with_entries(move |entries| output.page(entries, scope, last.as_deref()))
-                .await?;
-            if page.last.is_none() {
-                return Ok(postponed);
+            let mut page = self.page(scope, last, PAGE_DOCUMENTS).await?;
+            last = page.last.take();
+            if last.is_none() {
+                return Ok(());
             }
-            postponed.extend(self.write(&page, space).await?);
-            last = page.last;
+            self.send_page(page, space).await?;
         }
     }
 
+    async fn page(&mut self, scope: Scope, after: Option<String>, limit: usize) -> Result<Page> {
+        self.claimant.reporter.step()?;
+        let output = Arc::clone(&self.output);
+        self.file
+            .with_entries(move |entries| output.page(entries, scope, after.as_deref(), limit))
+            .await
+    }
+
+    /// Writes a page, and records which of its documents are postponed now. Returns their number.
+    async fn send_page(&mut self, page: Page, space: Space) -> Result<usize> {
+        let postponed = self.write(&page, space).await?;
+        let count = postponed.len();
+        let area = Area::Postponed(self.output.join.root());
+        self.file
+            .with_entries(move |entries| {
+                if !entries.is_empty(area)? {
+                    for id in &page.row_ids {
+                        entries.remove(area, id)?;
+                    }
+                }
+                postponed.iter().try_for_each(|id| entries.add(area, id))
+            })
+            .await?;
+        Ok(count)
+    }
+
     /// Writes a page. A rejected document is deleted and reported, so that no reader gets an
-    /// earlier one. A postponed one is only reported.
-    async fn write(&mut self, page: &Page, space: Space) -> Result<Postponed> {
-        let mut postponed = Postponed::new();
+    /// earlier one. A postponed one is only reported, and the file's id of its row is returned.
+    async fn write(&mut self, page: &Page, space: Space) -> Result<Vec<String>> {
+        let mut postponed = Vec::new();
         if page.writes.is_empty() {
             return Ok(postponed);
         }

@@ -1,8 +1,9 @@
 //! Finds the columns to which each member's `by` refers, in the source's foreign keys.
 //!
 //! The setting `documents` names only the referring columns. So a task asks the source before its first
-//! documents, and after each change of a joined table's name, columns or key. The answer is stored with the
-//! known ids. It outlasts a dropped foreign key, and serves a task that cannot reach the source.
+//! documents, and after each change of a joined table's name, columns or key. It also polls, because a new
+//! foreign key causes no record. The answer is stored with the known ids. It outlasts a dropped foreign key, and
+//! serves a task that cannot reach the source.
 //!
 //! A *column* has the source's name, and a *field* has its name after the destination's renames. Foreign keys
 //! name columns, but `by` and the local file name fields.
@@ -18,7 +19,7 @@ use highwater_keyed_sink::keyed::KeyedStore;
 use highwater_keyed_sink::keyed::layer::{Claimant, CopiedTable, SavedState};
 use highwater_pipeline_traits::kind::{OutlineMember, referenced_columns};
 use highwater_sink_task::selection::Selection;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::session::Session;
 use crate::Result;
@@ -27,6 +28,10 @@ use crate::setting::member_tables;
 /// The longest wait for a source whose earlier answer is stored.
 const REVIEW_TIMEOUT: Duration = Duration::from_secs(10);
 
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
+/// The pause after a slow poll, as a multiple of its duration. No record is applied during a poll.
+const POLL_PAUSE_FACTOR: u32 = 20;
+
 /// The outcome of this task's last question to the source.
 #[derive(Default)]
 pub(super) struct References {
@@ -34,6 +39,8 @@ pub(super) struct References {
     tables: BTreeMap<String, (Option<String>, Vec<Column>)>,
     /// The reason of each root whose foreign keys allow no join, by its name in the source.
     conflicts: BTreeMap<String, String>,
+    /// `None` while no table is joined.
+    next_poll: Option<Instant>,
 }
 
 /// A member of the written outline, and its tables in the file.
@@ -155,11 +162,37 @@ impl<S: KeyedStore> Session<S> {
             })?
         };
 
-        self.references = References { tables, conflicts: BTreeMap::new() };
+        let next_poll = (!members.is_empty()).then(|| Instant::now() + POLL_INTERVAL);
+        self.references = References { tables, conflicts: BTreeMap::new(), next_poll };
         for member in &members {
             self.note_reference(member, definitions.as_ref());
         }
         Ok(())
+    }
+
+    /// Asks the source again if that is due, and requests a commit if a join has changed.
+    pub(super) async fn poll_references(&mut self) {
+        let began = Instant::now();
+        if self.references.next_poll.is_none_or(|due| began < due) {
+            return;
+        }
+        let Some(rows) = self.committed.clone() else { return };
+
+        let Claimant { context, trail, .. } = &self.claimant;
+        let answer = timeout(REVIEW_TIMEOUT, context.source_definitions(trail)).await;
+        let pause = POLL_INTERVAL.max(began.elapsed() * POLL_PAUSE_FACTOR);
+        self.references.next_poll = Some(Instant::now() + pause);
+        let Ok(Ok(Some(definitions))) = answer else { return };
+
+        let earlier_ids = self.catalog.known_ids.clone();
+        let earlier_conflicts = std::mem::take(&mut self.references.conflicts);
+        for member in self.joined_members(&rows) {
+            self.note_reference(&member, Some(&definitions));
+            let JoinedMember { outer, written, .. } = &member;
+            self.needs_commit |= self.catalog.known_ids.referenced(outer, written)
+                != earlier_ids.referenced(outer, written);
+        }
+        self.needs_commit |= self.references.conflicts != earlier_conflicts;
     }
 
     fn note_reference(&mut self, member: &JoinedMember<'_>, definitions: Option<&Definitions>) {

@@ -29,24 +29,32 @@ impl<S: KeyedStore> Session<S> {
         sent
     }
 
+    /// Learns the ids of the outline's tables, and the source's masks, from the schema topic.
+    pub(super) async fn review_descriptions(&mut self) -> Result<()> {
+        let descriptions = self.descriptions().await?;
+        for table in self.outline.tables() {
+            self.needs_commit |= self.catalog.known_ids.learn_id(table, &descriptions);
+        }
+        self.check_source_masks(&descriptions);
+        Ok(())
+    }
+
     /// Sets `lacks_mask` for each table that has values from before a mask, and clears it for the others.
     ///
     /// Such a table counts as incomplete: its documents are held back, and the source is asked to read it.
-    pub(super) async fn check_source_masks(&mut self) -> Result<()> {
-        let descriptions = self.descriptions().await?;
-        let Some(rows) = &self.committed else { return Ok(()) };
+    fn check_source_masks(&mut self, descriptions: &[TableDescription]) {
+        let Some(rows) = &self.committed else { return };
 
         for (name, stored) in &mut self.catalog.tables {
             let Some(table) = rows.tables.get(name) else { continue };
             let in_file = SentTable::new(table, &stored.clear_columns, &self.selection);
-            let lacks_mask = in_file.lacks_mask(&descriptions);
-            let masked_fields = masked_fields(table, &descriptions);
+            let lacks_mask = in_file.lacks_mask(descriptions);
+            let masked_fields = masked_fields(table, descriptions);
             self.needs_commit |=
                 stored.lacks_mask != lacks_mask || stored.masked_fields != masked_fields;
             stored.lacks_mask = lacks_mask;
             stored.masked_fields = masked_fields;
         }
-        Ok(())
     }
 
     /// Reads all versions of all tables from the schema topic.

@@ -20,6 +20,7 @@ use highwater_sink_task::selection::Selection;
 
 use super::Settings;
 use super::catalog::Catalog;
+use super::delivery::RetryProgress;
 use super::outputs::Outputs;
 use super::references::References;
 use super::target::{Stamp, Target};
@@ -52,6 +53,8 @@ pub(super) struct Session<S> {
     /// The tables whose documents are sent or held back, as decided at the last commit.
     pub(super) outputs: Outputs,
     pub(super) references: References,
+    /// The progress of the retries of postponed documents, by the names of their copies.
+    pub(super) retries: HashMap<String, RetryProgress>,
     /// The position that a new or restored file must reach before it sends documents, which would
     /// otherwise be older than the target's. `None` if the file is not behind.
     pub(super) catch_up: Progress,
@@ -111,6 +114,7 @@ impl<S: KeyedStore> Session<S> {
             committed: None,
             outputs: Outputs::default(),
             references: References::default(),
+            retries: HashMap::new(),
             catch_up: None,
             reads: HashMap::new(),
             uncaptured: BTreeSet::new(),
@@ -158,7 +162,8 @@ impl<S: KeyedStore> Session<S> {
         self.file_bytes = self.file.with_file(|file| file.bytes()).await?;
         self.target.check_state().await?;
         self.needs_commit |= self.target.find_lost_copies().await?;
-        self.check_source_masks().await?;
+        self.review_descriptions().await?;
+        self.poll_references().await;
         self.find_exposed_copies().await?;
         self.review_departed_copies().await?;
         Ok(self.catalog.state.clone())

@@ -97,17 +97,40 @@ async fn a_rejected_or_oversized_document_is_deleted_and_reported() {
 async fn a_postponed_document_stays_and_is_retried_after_a_restart() {
     let mut pipeline = Pipeline::copied().await;
     let before = pipeline.documents();
-    pipeline.store.server().is_postponing = true;
+    pipeline.store.server().postponed_text = Some("ink");
     pipeline.shop.put("products", 1, None, 0, "ink");
     pipeline.idle().await;
     assert_eq!(pipeline.documents(), before);
     assert!(pipeline.reports("a processor failed"));
 
     pipeline.stop().await;
-    pipeline.store.server().is_postponing = false;
+    pipeline.store.server().postponed_text = None;
     pipeline.idle().await;
     pipeline.assert_equals_join();
     assert!(!pipeline.reports("a processor failed"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn many_postponed_documents_hold_up_no_other() {
+    let mut pipeline = Pipeline::copied().await;
+    pipeline.store.server().postponed_text = Some("poison");
+    (3..300).for_each(|id| pipeline.shop.put("orders", id, None, 0, "poison"));
+    pipeline.idle().await;
+
+    pipeline.take_writes();
+    pipeline.shop.put("visits", 2, None, 0, "good");
+    pipeline.shop.put("orders", 299, None, 0, "good");
+    pipeline.shop.delete("orders", 298);
+    pipeline.settle().await;
+    assert_eq!(pipeline.documents()["s.visits"]["2"]["text"], "good");
+    assert_eq!(pipeline.documents()["s.orders"]["299"]["text"], "good");
+    assert!(pipeline.take_writes().len() < 100);
+    assert!(pipeline.reports("a processor failed"));
+
+    pipeline.kill().await;
+    pipeline.store.server().postponed_text = None;
+    pipeline.idle().await;
+    pipeline.assert_equals_join();
 }
 
 #[tokio::test(start_paused = true)]

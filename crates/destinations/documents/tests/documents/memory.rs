@@ -8,6 +8,7 @@ use highwater_connector::ConnectorError;
 use highwater_keyed_sink::keyed::{
     Address, Field, IdFormat, IdPage, KeyedStore, Opened, Rejection, Space, Table, Write,
 };
+use highwater_keyed_sink::search::unless_outage;
 use highwater_sink_task::ErrorCodes;
 use parking_lot::{Mutex, MutexGuard};
 
@@ -41,8 +42,8 @@ pub(crate) struct Server {
     /// Every write, with its index.
     pub(crate) writes: Vec<(String, Write)>,
     pub(crate) largest_call: usize,
-    /// Whether the store postpones every document.
-    pub(crate) is_postponing: bool,
+    /// The store postpones a document that has this text.
+    pub(crate) postponed_text: Option<&'static str>,
 }
 
 impl Server {
@@ -118,10 +119,10 @@ impl KeyedStore for Memory {
         for (index, (id, document)) in writes.iter().enumerate() {
             server.step()?;
             server.writes.push((table.name.clone(), (id.clone(), document.clone())));
-            let is_postponing = server.is_postponing;
+            let postponed_text = server.postponed_text;
             let documents = server.space(table, space)?;
             match document {
-                Some(_) if is_postponing => {
+                Some(json) if postponed_text.is_some_and(|text| json.contains(text)) => {
                     rejections.push(Rejection::postponed(index, "a processor failed".to_owned()));
                 }
                 Some(json) if json.contains(UNFIT) => {
@@ -131,7 +132,8 @@ impl KeyedStore for Memory {
                 None => drop(documents.remove(id)),
             }
         }
-        server.step().map(|()| rejections)
+        server.step()?;
+        unless_outage(space, writes, rejections)
     }
 
     async fn list(&mut self, table: &Table, space: Space, cursor: Option<&str>) -> Result<IdPage> {

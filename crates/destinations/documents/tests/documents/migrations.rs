@@ -21,6 +21,15 @@ async fn renamed_tables_and_join_columns_are_followed() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_rename_before_a_tables_first_record_is_followed() {
+    let mut pipeline = Pipeline::unread();
+    pipeline.shop.describe("products", |it| it.table.push('2'));
+    crate::shop::TABLES.iter().for_each(|table| pipeline.shop.snapshot(table));
+    pipeline.idle().await;
+    pipeline.assert_equals_join();
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_dropped_join_column_stops_only_its_documents() {
     let mut pipeline = Pipeline::copied().await;
     let before = pipeline.documents();

@@ -73,7 +73,6 @@ pub use self::inspection::{KeyedCopies, KeyedReader};
 pub use self::invalidate::InvalidatingSink;
 use self::layer::Claimant;
 pub(crate) use self::maintenance::{OwnPlaces, has_position, move_checkpoint, start_over};
-pub(crate) use self::rejected::MAX_ROWS;
 use self::saved::SavedState;
 pub use self::store::{
     Address, Cache, Field, FieldType, IdPage, KeyedStore, Opened, Rejection, Space, Table, Write,

@@ -54,6 +54,13 @@ impl<S: KeyedStore> KeyedWriter<S> {
             {
                 let writes: Vec<_> = documents.into_iter().map(|(id, it)| (id, Some(it))).collect();
                 self.write_documents(&copy, Space::Rows, &writes).await?;
+                // The target has recovered, so the read for the abandoned writes need not wait.
+                if self.postponed.0.get(&name).is_none_or(BTreeMap::is_empty)
+                    && let Some(table) = self.state.tables.get(&name)
+                    && !writes.is_empty()
+                {
+                    self.upkeep.rereads.end_pause(&table.source);
+                }
             }
         }
         Ok(())

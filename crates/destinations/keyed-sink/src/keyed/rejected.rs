@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 /// Limits the size of the saved state.
-pub(crate) const MAX_ROWS: usize = 100;
+const MAX_ROWS: usize = 100;
 const MAX_REASON_CHARACTERS: usize = 300;
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -74,6 +74,11 @@ impl RejectedRows {
 
     pub(super) fn has_postponed(&self) -> bool {
         self.rows().any(|row| row.is_postponed)
+    }
+
+    /// Returns true if the warning may be about writes that the sink has left to a snapshot.
+    pub(super) fn may_have_abandoned_writes(&self) -> bool {
+        self.has_postponed() || self.has_overflow()
     }
 
     fn has_room(&self) -> bool {

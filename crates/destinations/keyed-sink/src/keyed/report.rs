@@ -72,7 +72,12 @@ impl<S: KeyedStore> KeyedWriter<S> {
                 continue;
             }
 
-            status.add_defect(&format!("copy {name}"), source, &table.state);
+            // An abandoned write has the defect of a partial row, but only its own warning has the cause.
+            let is_explained = table.state.defect() == Some(Defect::PartialRow)
+                && table.rejected.may_have_abandoned_writes();
+            if !is_explained {
+                status.add_defect(&format!("copy {name}"), source, &table.state);
+            }
             self.add_differing_rows(table, &mut status);
             if table.state.defect() == Some(Defect::UnloggedCascade) {
                 cascades.push(source);

@@ -333,6 +333,8 @@ impl<S: KeyedStore> KeyedWriter<S> {
             } else if table.rejected.postpone(id, key, &rejection.reason) {
                 self.postponed.add(&copy.name, id, document);
             } else {
+                // The overflow keeps the reason for the status until the table has been read.
+                table.rejected.add(id, String::new(), &rejection.reason);
                 table.state.apply(OUTDATED_ROW);
             }
         }

@@ -18,9 +18,11 @@ use highwater_pipeline_traits::kind::{
 };
 use highwater_pipeline_traits::operator::Operator;
 use highwater_pipeline_traits::selection::qualified;
-use highwater_verify::{CopyOptions, Listed, RowTarget, TableName};
+use highwater_pipeline_traits::text::safe;
+use highwater_verify::{CopyOptions, Listed, RowTarget, StreamedTarget as _, TableName};
 
 use super::reader::BlockingReader;
+use super::references::{JoinCheck, query_references};
 use super::settings::{StoreSettings, concealed_key, settings_of};
 use super::{CommandResult, Contents, DocumentLayer, KEEPS_NO_ROWS, StoreKind};
 use crate::keyed::KeyedCopies;
@@ -126,7 +128,44 @@ fn table_name(qualified: &str, is_described: bool) -> TableName {
     }
 }
 
-impl<K> ComparedCopies<K> {
+impl<K: StoreKind> ComparedCopies<K> {
+    /// Fails if documents contradict a foreign key. The comparison joins as the sink has, so it would agree
+    /// with them.
+    async fn check_joins(&self, source: &mut SourceTables<'_>) -> CommandResult<()> {
+        let outline = self.copies.outline()?;
+        if outline.roots.is_empty() {
+            return Ok(());
+        }
+
+        let joined: Vec<_> = outline.tables().into_iter().map(|it| table_name(it, false)).collect();
+        let references = query_references(&mut source.database, &joined).await?;
+        let shapes = &source.options.shapes;
+        let check = JoinCheck {
+            references: &references,
+            engine: source.database.engine,
+            column_of: &|table, field| shapes.source_column(&table_name(table, false), field),
+        };
+
+        for Listed { name, .. } in &self.tables {
+            let root = qualified(name);
+            // The comparison reports documents that have not been built yet.
+            if let Some(members) = outline.roots.get(&root)
+                && let Ok(joins) = self.copies.nested_tables(name)
+                && let Some(member) = check.contradicted_member(&root, members, &joins)
+            {
+                let what = format!(
+                    "the member {member} of the documents of {root} is joined to other columns than its \
+                     foreign key names"
+                );
+                return Err(CommandError::unchanged(Exit::Refused, INCOMPLETE, safe(what)).remedy(
+                    "wait until the destination has rebuilt the documents, or follow its status if it \
+                     has stopped them; then verify again",
+                ));
+            }
+        }
+        Ok(())
+    }
+
     fn annotate(self, mut comparison: Comparison) -> Comparison {
         // The sink commits each batch at once.
         comparison.commit_interval = None;
@@ -145,6 +184,7 @@ impl<K: StoreKind, L: DocumentLayer> Verifier for StoreVerifier<K, L> {
         sink: Option<&Connector>,
     ) -> CommandResult<Comparison> {
         let target = self.open(sink, source.tables, &mut source.options)?;
+        target.check_joins(&mut source).await?;
         // The new binding has a shorter lifetime, so that it can borrow the tables from `target`.
         let mut source: SourceTables<'_> = source;
         source.tables = &target.tables;

@@ -2,7 +2,7 @@
 
 use super::ERRORS;
 use crate::Result;
-use crate::keyed::{MAX_ROWS, Rejection, Space, Write};
+use crate::keyed::{Rejection, Space, Write};
 
 /// Stays below 10 MiB, the limit of the smallest instances of Amazon's OpenSearch service.
 const BATCH_BYTES: usize = 8 << 20;
@@ -76,21 +76,20 @@ impl Batches {
     }
 }
 
-/// Returns the rejections of some writes, or an error if they show that the whole index is failing.
+/// Returns the rejections of some writes, or an error if they show that a replacement cannot be filled. In an
+/// index that serves readers, postponed writes hold up nothing else, whatever their number.
 ///
 /// # Errors
-/// If writes are postponed and no document was accepted, unless the sink can keep them for a retry.
-/// It cannot keep many, and must not publish a replacement without them.
+/// If writes to a replacement are postponed and none was accepted. The sink must not publish it without them.
 pub fn unless_outage(
     space: Space,
     writes: &[Write],
     rejections: Vec<Rejection>,
 ) -> Result<Vec<Rejection>> {
     let documents = writes.iter().filter(|(_, document)| document.is_some()).count();
-    let postponed: Vec<_> = rejections.iter().filter(|it| it.is_postponed).collect();
-    if let Some(first) = postponed.first()
+    if space != Space::Rows
         && rejections.len() == documents
-        && (space != Space::Rows || postponed.len() > MAX_ROWS)
+        && let Some(first) = rejections.iter().find(|it| it.is_postponed)
     {
         return Err(ERRORS.interrupted(format!("the index accepts no document: {}", first.reason)));
     }
@@ -104,11 +103,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_index_that_accepts_nothing_holds_up_the_destination() {
+    fn only_a_replacement_that_accepts_nothing_holds_up_the_destination() {
         for (space, documents, postponed, is_outage) in [
             (Space::Rows, 1, 1, false),
             (Space::Rows, 500, 499, false),
-            (Space::Rows, 500, 500, true),
+            (Space::Rows, 500, 500, false),
             (Space::Replacement, 2, 1, false),
             (Space::Replacement, 1, 1, true),
         ] {

@@ -59,6 +59,24 @@ async fn a_postponed_write_keeps_its_document_and_is_retried_without_a_read() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_warning_about_many_postponed_writes_has_only_their_cause() {
+    let mut pipeline = with_postponed_update().await;
+    for id in 2..150 {
+        pipeline.append("c", &Null, &json!({ "id": id.to_string(), "a": "new" }));
+    }
+    pipeline.idle().await;
+    assert_eq!(*pipeline.worker.repairs.lock(), ["s.t"]);
+
+    for postponed_text in [Some("new"), None] {
+        pipeline.store.server().postponed_text = postponed_text;
+        pipeline.idle().await;
+        let warning = pipeline.fact("warnings").unwrap();
+        assert!(warning.contains("a processor failed"), "{warning}");
+        assert!(!warning.contains("unchanged values"), "{warning}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_retry_restores_no_removed_row() {
     for (op, before) in [("d", json!({ "id": "1" })), ("t", Null)] {
         let mut pipeline = with_postponed_update().await;
