@@ -9,7 +9,7 @@ mod pipeline;
 mod recovery;
 mod shop;
 mod stopped;
-#[path = "../../../keyed-sink/tests/table_sink/worker.rs"]
+#[path = "../../../keyed-sink/tests/keyed_sink/worker.rs"]
 mod worker;
 
 use highwater_cdc::repair;
