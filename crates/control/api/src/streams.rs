@@ -132,7 +132,6 @@ pub struct TrailOffsets {
 }
 
 /// The limits and measured rates of a stream's topic.
-// Released as an exhaustive struct, so it cannot gain fields.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Retention {
     /// The topic that the stream reads.

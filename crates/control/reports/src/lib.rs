@@ -51,20 +51,9 @@ impl EmbeddedLog {
     }
 }
 
-/// Starts sampling the connectors and driving retention, and returns the routes. `embedded` is `None`
-/// on Apache Kafka.
+/// Starts sampling the connectors and driving retention, and returns the routes and the pipelines'
+/// conditions. `embedded` is `None` on Apache Kafka.
 pub fn router(
-    worker: &Worker,
-    streams: &Streams,
-    embedded: Option<&EmbeddedLog>,
-    bootstrap: &Bootstrap,
-    kinds: &Kinds,
-) -> Router {
-    router_with_conditions(worker, streams, embedded, bootstrap, kinds).0
-}
-
-/// Works like [`router`], and also returns the pipelines' conditions. It can change in any release.
-pub fn router_with_conditions(
     worker: &Worker,
     streams: &Streams,
     embedded: Option<&EmbeddedLog>,

@@ -49,11 +49,6 @@ impl Database {
         Ok(Self { session, engine, name, server, hash_sample: None })
     }
 
-    /// Returns the underlying session.
-    pub fn into_session(self) -> ReadOnlySession {
-        self.session
-    }
-
     /// Runs a statement and returns its rows. NULL becomes an empty string.
     ///
     /// # Errors

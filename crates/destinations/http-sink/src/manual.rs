@@ -217,7 +217,7 @@ impl RequestRepeater for RecentRequest {
         let attempt = engine.client.send_within(&request, &signer, limit).await.attempt;
 
         let content = Self::content(&engine, &self.request);
-        engine.context.note_attempt_with(attempt.clone(), content.clone());
+        engine.context.note_attempt(attempt.clone(), content.clone());
         Some((attempt, content))
     }
 }

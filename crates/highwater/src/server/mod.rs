@@ -264,7 +264,7 @@ impl Server {
         let reported_log = embedded.as_ref().map(|own| {
             highwater_reports::EmbeddedLog::new(own.log.clone(), own.coordinator.clone())
         });
-        let (reports, conditions) = highwater_reports::router_with_conditions(
+        let (reports, conditions) = highwater_reports::router(
             &worker,
             &streams,
             reported_log.as_ref(),

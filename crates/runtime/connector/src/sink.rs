@@ -21,7 +21,7 @@ use crate::{
     Claim, Config, ConfigDef, ConnectorError, Fact, Hw, Problem, SideTopics, TableDescription,
 };
 use operations::{
-    Attempt, AttemptContent, AttemptedRow, Replay, RuleSettings, SampleRow, WorkerOptions,
+    Attempt, AttemptContent, Replay, RuleSettings, SampleRow, WorkerOptions,
 };
 use removal_evidence::RemovalEvidence;
 
@@ -291,17 +291,7 @@ pub trait SinkContext: Send + Sync {
     fn keeps_dead_letters(&self) -> bool;
 
     /// Adds a request to the task's latest attempts.
-    fn note_attempt(&self, _attempt: Attempt) {}
-
-    /// Like [`Self::note_attempt`], with the rows of the request.
-    fn note_attempt_of(&self, attempt: Attempt, _rows: Vec<AttemptedRow>) {
-        self.note_attempt(attempt);
-    }
-
-    /// Like [`Self::note_attempt`], with the whole content of the request.
-    fn note_attempt_with(&self, attempt: Attempt, content: AttemptContent) {
-        self.note_attempt_of(attempt, content.rows);
-    }
+    fn note_attempt(&self, _attempt: Attempt, _content: AttemptContent) {}
 
     /// Returns the task's configuration with its secret references resolved again, for a connection
     /// that the task opens after its start. Returns `None` if they cannot be resolved now.

@@ -147,13 +147,8 @@ impl Streams {
         crate::api::status::cached_statuses(&self.service)
     }
 
-    /// Runs the stream health checks for `highwater doctor`.
-    pub async fn examine(&self) -> Vec<Finding> {
-        self.examine_with(&[]).await
-    }
-
-    /// Does what [`Self::examine`] does, but reports the `acknowledged` warnings as notes.
-    pub async fn examine_with(&self, acknowledged: &[Acknowledgement]) -> Vec<Finding> {
+    /// Runs the stream health checks for `highwater doctor`. Reports the `acknowledged` warnings as notes.
+    pub async fn examine(&self, acknowledged: &[Acknowledgement]) -> Vec<Finding> {
         doctor::examine(&self.service, acknowledged).await
     }
 

@@ -84,7 +84,7 @@ pub use config::worker_config::{
     WorkerConfig, WriterFactory,
 };
 pub use connectors_dir::declaration::Declaration;
-pub use connectors_dir::files::{check_connector_files, check_files_without};
+pub use connectors_dir::files::check_connector_files;
 pub use events::{note_recovery, note_repair, recent_events};
 pub use group_support::{
     files_of_leader, member_id, pipeline_file_findings, share_files, share_streams,
@@ -108,6 +108,3 @@ pub use telemetry::loggers::{LogLevel, Logger, Loggers, NoLoggers, ROOT};
 pub use trails::metrics::describe_metrics;
 pub use trails::retention::TrailReaders;
 pub use worker::{Worker, WorkerError};
-
-/// The former name of [`ValidationPool`].
-pub type Checks = ValidationPool;

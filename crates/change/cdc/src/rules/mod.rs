@@ -44,7 +44,7 @@ pub use row_format::RowFormat;
 pub use row_versions::RowVersions;
 pub use tested_columns::TestedColumns;
 pub use typed::{
-    ANY_JSON, typed_column_json_type, typed_column_value, typed_json_type, typed_value,
+    ANY_JSON, typed_column_json_type, typed_column_value, typed_value,
 };
 pub use warning::{OLD_VALUES_REPORT, OldValues, Warning, warnings};
 pub use whole_rows::{

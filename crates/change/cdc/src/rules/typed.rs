@@ -18,19 +18,10 @@ pub const ANY_JSON: &str = "json";
 const MAX_DEPTH: usize = 64;
 
 /// Returns the JSON type of a column's typed values, if the conversion changes it.
-pub fn typed_json_type(source_type: &str) -> Option<&'static str> {
-    converted_json_type(source_type, &logical_type_of_name(source_type))
-}
-
-/// Does what [`typed_json_type`] does, with the type that a table's description states.
 pub fn typed_column_json_type(table: &TableDescription, column: &Column) -> Option<&'static str> {
-    converted_json_type(&column.source_type, &unresolved_logical_type(table, column))
-}
-
-fn converted_json_type(source_type: &str, kind: &LogicalType) -> Option<&'static str> {
-    match element_type(source_type) {
+    match element_type(&column.source_type) {
         Some(_) => Some("array"),
-        None if *kind == LogicalType::Json => Some(ANY_JSON),
+        None if unresolved_logical_type(table, column) == LogicalType::Json => Some(ANY_JSON),
         None => None,
     }
 }

@@ -139,10 +139,6 @@ fn encoding_remedy(
 
 impl Rules {
     /// Warns about each comparison with a column that the source's value modes encode.
-    pub fn encoded_columns(&self, tables: &[DescribedTable], modes: &ValueModes) -> Vec<Warning> {
-        self.encoded_tests(tables, modes).into_iter().map(|(_, warning)| warning).collect()
-    }
-
     pub(super) fn encoded_tests(
         &self,
         tables: &[DescribedTable],

@@ -131,22 +131,11 @@ impl SchemaHistory {
     /// Returns the version of `table` that has the columns `seen` at the log position `at`. If no
     /// stored version matches, a new one is added.
     pub fn resolve(&mut self, table: &str, seen: ObservedColumns, at: At<'_>) -> Resolved {
-        self.resolve_generated(table, seen, Inputs::default(), at)
+        self.resolve_typed(table, seen, Inputs::default(), DescribedTypes::default(), at)
     }
 
-    /// Does what [`Self::resolve`] does, and stores the `inputs` of generated columns. New inputs
-    /// begin a version without a schema change.
-    pub fn resolve_generated(
-        &mut self,
-        table: &str,
-        seen: ObservedColumns,
-        inputs: Inputs,
-        at: At<'_>,
-    ) -> Resolved {
-        self.resolve_typed(table, seen, inputs, DescribedTypes::default(), at)
-    }
-
-    /// Does what [`Self::resolve_generated`] does, and stores `types` if a version begins.
+    /// Does what [`Self::resolve`] does, and stores the `inputs` of generated columns and the `types`
+    /// if a version begins. New inputs begin a version without a schema change.
     pub fn resolve_typed(
         &mut self,
         table: &str,

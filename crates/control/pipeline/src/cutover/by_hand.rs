@@ -18,18 +18,8 @@ use crate::model::{route, settings_of};
 use crate::source::plan::{SourceConfigBuilder, SourceRequest};
 
 /// Fails with the steps of a cut-over by hand if the source's connector reads its definitions.
-/// Accepts any other source. Reads both databases, changes nothing, and needs no server.
-pub async fn refuse_unproven_source(
-    kinds: &Kinds,
-    operator: &dyn Operator,
-    urls: [&str; 2],
-    name: Option<&str>,
-) -> Result<(), CommandError> {
-    let options = CutoverOptions { name: name.map(str::to_owned), ..CutoverOptions::default() };
-    refuse_by_hand(kinds, operator, None, urls, &options).await
-}
-
-/// Does what [`refuse_unproven_source`] does, with the names that the server `api` has, if it answers.
+/// Accepts any other source. Reads both databases, and changes nothing. The steps use the names that
+/// the server `api` has, if it answers.
 pub async fn refuse_by_hand(
     kinds: &Kinds,
     operator: &dyn Operator,

@@ -50,7 +50,6 @@ use crate::waiting::catch_up::{POLL_INTERVAL, through_outage};
 use crate::waiting::goal::Goal;
 use crate::waiting::halted;
 
-pub use by_hand::refuse_unproven_source;
 pub use lost_source::FallbackReport;
 pub use reverse::WayBack;
 

@@ -52,10 +52,10 @@ impl SinkContext for RejectionCollector {
         false
     }
 
-    fn note_attempt_with(&self, attempt: Attempt, content: AttemptContent) {
+    fn note_attempt(&self, attempt: Attempt, content: AttemptContent) {
         // An operator must not resend this attempt, because it could overwrite a newer document.
         let content = AttemptContent { rows: Vec::new(), body: content.body, repeater: None };
-        self.worker.note_attempt_with(attempt, content);
+        self.worker.note_attempt(attempt, content);
     }
 
     async fn current_config(&self) -> Option<Config> {

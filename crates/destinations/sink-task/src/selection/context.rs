@@ -6,7 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use highwater_connector::definitions::Definitions;
 use highwater_connector::{
-    Attempt, ConnectorError, Receipt, RemovalEvidence, SideTopics, SinkContext, SinkRecord,
+    Attempt, AttemptContent, ConnectorError, Receipt, RemovalEvidence, SideTopics, SinkContext, SinkRecord,
     SourceBarrier, TableDescription, TopicPartition,
 };
 use parking_lot::Mutex;
@@ -65,8 +65,8 @@ impl SinkContext for NarrowedContext {
         self.inner.keeps_dead_letters()
     }
 
-    fn note_attempt(&self, attempt: Attempt) {
-        self.inner.note_attempt(attempt);
+    fn note_attempt(&self, attempt: Attempt, content: AttemptContent) {
+        self.inner.note_attempt(attempt, content);
     }
 
     fn side_topics(&self) -> Option<&dyn SideTopics> {

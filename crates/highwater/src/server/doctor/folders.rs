@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use highwater_kafka_client::Bootstrap;
 use highwater_pipeline_traits::host::ALLOWED_PATHS;
-use highwater_worker::check_files_without;
+use highwater_worker::check_connector_files;
 
 use crate::server::features::missing_features;
 use crate::server::plugins::Registry;
@@ -33,7 +33,7 @@ fn check_connectors_folder(folder: &Path, settings: &Settings, registry: &Regist
     let log = settings.kafka_cluster.clone().unwrap_or_else(log);
     let config = worker_config(settings, &registry.kinds, &log, settings.http_listen);
     let plugins = registry.connectors(settings, &log);
-    let invalid_files = match check_files_without(missing_features(), folder, plugins, &config) {
+    let invalid_files = match check_connector_files(missing_features(), folder, plugins, &config) {
         Ok(invalid_files) => invalid_files,
         Err(error) => return vec![warn(format!("{} cannot be read: {error}", folder.display()))],
     };

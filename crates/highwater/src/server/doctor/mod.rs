@@ -90,7 +90,7 @@ impl Doctor {
         super::operations::add_file_problems(&self.worker, &mut findings);
         cutover::correct(&mut findings, &self.worker, &self.kinds).await;
         let acknowledged = acknowledgements(&self.worker);
-        findings.extend(self.streams.examine_with(&acknowledged).await);
+        findings.extend(self.streams.examine(&acknowledged).await);
 
         for file in file_terms(&self.worker, session) {
             findings.iter_mut().for_each(|finding| file.reword_finding(finding));

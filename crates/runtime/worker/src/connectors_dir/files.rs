@@ -149,23 +149,11 @@ impl FolderScan {
 }
 
 /// Reads all files of a folder once, and validates their keys as far as is possible without a log.
-/// Returns the errors by file name.
+/// Returns the errors by file name. They name the `missing` features.
 ///
 /// # Errors
 /// The folder cannot be read.
 pub fn check_connector_files(
-    folder: &Path,
-    plugins: Vec<Plugin>,
-    worker: &WorkerConfig,
-) -> io::Result<BTreeMap<String, String>> {
-    check_files_without(Vec::new(), folder, plugins, worker)
-}
-
-/// Does what [`check_connector_files`] does, and names the `missing` features in its errors.
-///
-/// # Errors
-/// The folder cannot be read.
-pub fn check_files_without(
     missing: Vec<MissingFeature>,
     folder: &Path,
     plugins: Vec<Plugin>,

@@ -6,7 +6,6 @@ use std::collections::btree_map::Entry;
 use std::ffi::OsString;
 use std::fs::OpenOptions;
 use std::io::{self, Read as _};
-use std::panic::{AssertUnwindSafe, RefUnwindSafe};
 use std::path::{Component, Path};
 use std::sync::Arc;
 use std::{env, fmt};
@@ -33,7 +32,7 @@ type LoginReader = Arc<
     dyn Fn(&str, &str, Option<&Properties>) -> Result<Properties, String>
         + Send
         + Sync
-        + RefUnwindSafe,
+        ,
 >;
 
 /// Lets `providers` resolve `${url-login:…}` and `${url-password:…}`. The worker knows no database, so
@@ -42,9 +41,7 @@ pub fn read_logins_with(
     providers: &mut SecretProviders,
     read: impl Fn(&str, &str, Option<&Properties>) -> Result<Properties, String> + Send + Sync + 'static,
 ) {
-    // The providers are unwind safe in the released API.
-    let read = AssertUnwindSafe(read);
-    providers.logins = Some(Arc::new(move |key, url, config| (*read)(key, url, config)));
+    providers.logins = Some(Arc::new(read));
 }
 
 /// The allowed sources of secrets: files below certain folders, and listed environment variables.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use highwater_connector::definitions::Definitions;
 use highwater_connector::{
-    Attempt, AttemptContent, AttemptedRow, Begin, Config, ConnectorError, Fact, Hold, Hw,
+    Attempt, AttemptContent, Begin, Config, ConnectorError, Fact, Hold, Hw,
     LogRecord, Position, Receipt, RemovalEvidence, SideTopics, SinkContext, SinkFailure,
     SinkOffsets, SinkProgress, SinkRecord, SinkTask, SourceBarrier, SourceItem, SourceTask,
     StaleTable, Start, TableDescription, TaskStore, TopicPartition, ValueFormat,
@@ -204,16 +204,8 @@ impl SinkContext for Redacting<Arc<dyn SinkContext>> {
         self.inner.keeps_dead_letters()
     }
 
-    fn note_attempt(&self, attempt: Attempt) {
-        self.note_attempt_with(attempt, AttemptContent::default());
-    }
-
-    fn note_attempt_of(&self, attempt: Attempt, rows: Vec<AttemptedRow>) {
-        self.note_attempt_with(attempt, AttemptContent { rows, ..AttemptContent::default() });
-    }
-
-    fn note_attempt_with(&self, attempt: Attempt, content: AttemptContent) {
-        self.inner.note_attempt_with(self.redactor.attempt(attempt), content);
+    fn note_attempt(&self, attempt: Attempt, content: AttemptContent) {
+        self.inner.note_attempt(self.redactor.attempt(attempt), content);
     }
 
     async fn current_config(&self) -> Option<Config> {

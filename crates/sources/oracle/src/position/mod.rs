@@ -42,7 +42,6 @@ pub(crate) use base::table_flags;
 pub use journaled::{Chunks, Journaled};
 pub use lanes::{Acknowledged, CommitMark, CommitPoint, Lane, Lanes};
 pub use ledger::Released;
-pub use offset::FIELDS;
 pub use offset_change::judge;
 pub use progress::Progress;
 pub use readable_logs::check;

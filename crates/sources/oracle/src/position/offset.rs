@@ -17,9 +17,8 @@ use crate::{Identity, OracleError, RedoPoint, Scn, TransactionKey};
 /// The format version that is written, and the greatest that is read.
 const VERSION: u64 = 1;
 
-/// The fields of an offset in release 0.3.0. The length is part of the public type, so later fields
-/// are not listed.
-pub const FIELDS: [&str; 32] = [
+/// The fields of an offset.
+pub(super) const FIELDS: &[&str] = &[
     "v",
     "resume_scn",
     "resume_rs_id",
@@ -52,11 +51,6 @@ pub const FIELDS: [&str; 32] = [
     "start_floor_scn",
     "start_open_scn",
     "start_open_xids",
-];
-
-/// Returns all fields of an offset.
-pub(super) fn all_fields() -> impl Iterator<Item = &'static str> {
-    FIELDS.into_iter().chain([
         "joined_tables",
         "snapshot_starts",
         "snapshots_held_by",
@@ -64,8 +58,7 @@ pub(super) fn all_fields() -> impl Iterator<Item = &'static str> {
         "renamed_tables",
         delivery_start::FIELD,
         "starting_over",
-    ])
-}
+];
 
 impl Position {
     /// Parses an offset, including any manual edits.
@@ -255,7 +248,7 @@ fn floor(fields: Fields<'_>) -> Result<Option<StartFloor>, OracleError> {
 }
 
 fn extras(offset: &Map<String, Value>) -> Map<String, Value> {
-    let unknown = offset.iter().filter(|(field, _)| all_fields().all(|it| it != field.as_str()));
+    let unknown = offset.iter().filter(|(field, _)| !FIELDS.contains(&field.as_str()));
     unknown.map(|(field, value)| (field.clone(), value.clone())).collect()
 }
 

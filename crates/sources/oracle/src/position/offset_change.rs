@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use highwater_connector::{OffsetChange, OffsetDecision, SourceOffset, nearest};
 
-use super::offset::all_fields;
+use super::offset::FIELDS;
 use super::{Available, Lane, Position, ResumePoint, journaled};
 use crate::RedoThread;
 
@@ -99,10 +99,10 @@ fn check_known_fields(
     if is_takeover {
         // Each name is compared alone, because `nearest` suggests nothing if two are equally near.
         let is_near =
-            |field: &str| all_fields().any(|it| nearest(field, [it].into_iter()).is_some());
+            |field: &str| FIELDS.iter().any(|&it| nearest(field, [it].into_iter()).is_some());
         candidates.0.retain(|field, _| is_near(field));
     }
-    match candidates.stray_field(&Vec::from_iter(all_fields()), change.current.as_ref()) {
+    match candidates.stray_field(FIELDS, change.current.as_ref()) {
         Some(stray) => refuse(stray, "correct the name of the field, or remove it"),
         None => Ok(()),
     }

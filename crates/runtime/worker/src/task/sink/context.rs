@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use async_trait::async_trait;
 use highwater_connector::definitions::Definitions;
 use highwater_connector::{
-    Attempt, AttemptContent, AttemptedRow, Config, ConnectorError, ErrorKind, LogRecord,
+    Attempt, AttemptContent, Config, ConnectorError, ErrorKind, LogRecord,
     RebuildEdit, RebuildLedger, RebuildStore, Receipt, RemovalEvidence, RestartHistory, SideTopics,
     SinkContext, SinkOffsets, SinkRecord, SourceBarrier, SourceReads, TableDescription,
     TopicPartition,
@@ -186,15 +186,7 @@ impl SinkContext for WorkerSinkContext {
         self.dead_letters.is_some()
     }
 
-    fn note_attempt(&self, attempt: Attempt) {
-        self.note_attempt_with(attempt, AttemptContent::default());
-    }
-
-    fn note_attempt_of(&self, attempt: Attempt, rows: Vec<AttemptedRow>) {
-        self.note_attempt_with(attempt, AttemptContent { rows, ..AttemptContent::default() });
-    }
-
-    fn note_attempt_with(&self, attempt: Attempt, content: AttemptContent) {
+    fn note_attempt(&self, attempt: Attempt, content: AttemptContent) {
         self.meter.attempts.lock().add(attempt, content);
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use highwater_worker::Checks;
+use highwater_worker::ValidationPool;
 use serde_json::json;
 
 use crate::support::bench::{Bench, WAIT_TIMEOUT, config};
@@ -66,7 +66,7 @@ async fn hanging_validations_are_limited_to_the_validation_pool() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let mut hurried = bench.config();
     hurried.source_timeout = Duration::from_secs(2);
-    hurried.checks = Checks::new(1);
+    hurried.checks = ValidationPool::new(1);
     let life = bench.life_of(hurried).await;
     bench.server.checks.close();
     let mut waits = config("shop");
