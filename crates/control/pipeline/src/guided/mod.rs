@@ -2,13 +2,12 @@
 //!
 //! `request` validates what is asked, and `spec` turns it into a file's specification, which is checked
 //! and applied like any file. `outcome` records what happens. `names` finds what exists under a
-//! pipeline's name, `probe` tests a webhook, and `rest_only` serves callers outside a server.
+//! pipeline's name, and `probe` tests a webhook.
 
 mod names;
 mod outcome;
 mod probe;
 mod request;
-mod rest_only;
 mod spec;
 
 use std::collections::HashSet;
@@ -26,7 +25,6 @@ use highwater_pipeline_traits::server::Server;
 use serde_json::Value;
 
 use self::request::Destination;
-use self::rest_only::RestOnly;
 use crate::capture::SECRET_VARIABLE;
 use crate::execute::reservation::Reservation;
 use crate::file::PipelineSpec;
@@ -75,23 +73,9 @@ impl Action {
         }
     }
 
-    /// Does what [`Self::perform_in`] does, with only the REST API. The pipeline gets no record.
-    pub async fn perform(
-        self,
-        api: &dyn Server,
-        requester: &Requester,
-        kinds: &Kinds,
-        allowed_urls: &AllowedUrls,
-        request: Admitted,
-    ) -> Outcome {
-        let allowed_paths = request.allowed_paths.clone();
-        let context = Context::new(api, &RestOnly, kinds, &allowed_paths);
-        self.perform_in(context, requester, allowed_urls, request).await
-    }
-
     /// Performs the action. `requester` must be the operator of the context's API. Only the leader can
     /// create a pipeline, because it stores the record.
-    pub async fn perform_in(
+    pub async fn perform(
         self,
         context: Context<'_>,
         requester: &Requester,

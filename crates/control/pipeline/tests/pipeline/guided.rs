@@ -2,6 +2,7 @@
 
 use highwater_connector::AllowedPaths;
 use highwater_http_sink::AllowedUrls;
+use highwater_pipeline::lifecycle::Context;
 use highwater_pipeline::guided::{Action, Admitted, Outcome, Requester};
 use highwater_pipeline_traits::operator::Operator as _;
 use serde_json::json;
@@ -27,8 +28,10 @@ async fn perform(world: &World, action: Action) -> Outcome {
     let request = request(world);
     let requester = Requester::of(&request);
     let api = world.api(&requester);
-    let outcome =
-        action.perform(&api, &requester, &world.kinds(), &AllowedUrls::default(), request).await;
+    let kinds = world.kinds();
+    let allowed = AllowedPaths::new("allowed", []);
+    let context = Context::new(&api, world, &kinds, &allowed);
+    let outcome = action.perform(context, &requester, &AllowedUrls::default(), request).await;
     assert!(outcome.error.is_none(), "{:?}", outcome.error);
     outcome
 }

@@ -80,7 +80,7 @@ impl Command {
         let api = world.api(&requester);
         let context = Context::new(&api, world, &kinds, &allowed);
         let outcome =
-            Action::Create.perform_in(context, &requester, &AllowedUrls::default(), request).await;
+            Action::Create.perform(context, &requester, &AllowedUrls::default(), request).await;
         assert!(outcome.error.is_none(), "{:?}", outcome.error);
     }
 

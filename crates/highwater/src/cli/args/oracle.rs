@@ -137,7 +137,7 @@ pub(crate) struct Resnapshot {
     #[arg(long)]
     pub(crate) reason: String,
     /// Skip a gap even if it may contain changes of other tables or of open transactions.
-    #[arg(long, alias = "skip-gap-for-unlisted-tables")]
+    #[arg(long)]
     pub(crate) allow_skip: bool,
     /// Resume the connector afterwards.
     #[arg(long)]

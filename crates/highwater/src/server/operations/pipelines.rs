@@ -82,7 +82,7 @@ async fn perform(caller: Caller, body: &[u8], action: Action) -> Result<Outcome,
         let platform = LocalPlatform::new(&caller);
         let Operations { kinds, host, allowed_urls, .. } = &*caller.operations;
         let context = Context::new(&api, &platform, kinds, &host.allowed_paths);
-        action.perform_in(context, &requester, allowed_urls, request).await
+        action.perform(context, &requester, allowed_urls, request).await
     };
     operations.run(work).await
 }

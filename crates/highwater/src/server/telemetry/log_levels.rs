@@ -53,12 +53,6 @@ const CRATES: &[&str] = &[
     "highwater_worker",
 ];
 
-/// Pairs of a module's logger name in an earlier release and its current logger name.
-const MOVED: [(&str, &str); 2] = [
-    ("highwater::server::console", "highwater_console"),
-    ("highwater_worker::runner", "highwater_worker::task::runner"),
-];
-
 /// Maximum number of loggers, including modules. Each name uses memory for as long as the server
 /// runs.
 const MAX_LOGGERS: usize = 256;
@@ -132,16 +126,10 @@ impl Loggers for LogLevels {
     }
 }
 
-/// Builds the log filter from `directives`. A directive that names a module's path from an earlier
-/// release also applies to the module's current path.
+/// Builds the log filter from `directives`.
 pub(crate) fn env_filter(directives: &str) -> EnvFilter {
-    let moved = directives.split(',').filter_map(|directive| {
-        MOVED.iter().find_map(|(old, new)| Some(format!("{new}{}", directive.strip_prefix(old)?)))
-    });
-    // Put the moved directives first, so that a directive that names the present path replaces
-    // them. Silence SQL Server's driver, which logs rows and error messages that may quote values.
-    let last = [directives.to_owned(), "tiberius=off".to_owned()];
-    EnvFilter::new(moved.chain(last).collect::<Vec<_>>().join(","))
+    // SQL Server's driver logs rows, and error messages that may quote values.
+    EnvFilter::new(format!("{directives},tiberius=off"))
 }
 
 /// Returns true if `name` can be a module path. Other text could inject directives into the filter.
@@ -233,14 +221,4 @@ mod tests {
         }
     }
 
-    #[test]
-    fn the_module_loggers_of_earlier_releases_still_work() {
-        let enables = |name: &str, target| {
-            let filter = env_filter(&format!("info,{name}=debug")).to_string();
-            filter.parse::<Targets>().unwrap().would_enable(target, &tracing::Level::DEBUG)
-        };
-        assert!(enables("highwater_worker::runner", "highwater_worker::task::runner"));
-        assert!(enables("highwater_worker::task", "highwater_worker::task::source::poll_loop"));
-        assert!(!enables("highwater_worker::runner", "highwater_worker::herder"));
-    }
 }
