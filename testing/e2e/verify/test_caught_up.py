@@ -200,13 +200,13 @@ class CaughtUp(ReplicateTest):
         self.addCleanup(proxy.shutdown)
         return f"--url http://127.0.0.1:{proxy.server_port}"
 
-    def test_a_server_without_barriers_is_waited_for_by_position(self) -> None:
-        url = self.proxy(".*/barrier", 404, {"code": "PATH_UNKNOWN"})
+    def test_a_source_without_barriers_is_waited_for_by_position(self) -> None:
+        url = self.proxy(".*/barrier", 400, {"code": "BARRIER_UNSUPPORTED", "message": "no barriers"})
         for engine in ("postgres", "mysql"):
             source, target = self.pair(engine, engine)
             printed = self.start(source, target)
             source.run("INSERT INTO orders (id) VALUES (3)")
-            self.assertIn("no barriers", self.replicate(source, target, f"--until-caught-up {url}"))
+            self.assertIn("is not waited for", self.replicate(source, target, f"--until-caught-up {url}"))
             self.paste("Verify", printed, "--recheck 0s")
 
     def test_a_silent_source_is_not_refused(self) -> None:

@@ -185,11 +185,6 @@ impl<'a> Client<'a> {
         Ok(overview.is_some_and(|overview| overview["pipelines_complete"] == false))
     }
 
-    /// Returns true if the server answers that it has no such route.
-    pub async fn lacks_route(self, route: &str) -> bool {
-        matches!(existing(self.api.get(route).await), Ok(None))
-    }
-
     /// Returns true if the server has its web console turned on.
     pub async fn has_console(self) -> bool {
         self.api.get("/console/assets/icon.svg").await.is_ok()

@@ -1,6 +1,6 @@
 //! A connector's status with Highwater's additions, as the reports and the commands read it.
 //!
-//! Every member is optional: Kafka Connect's workers send no additions, and older servers send fewer.
+//! Every member is optional: Kafka Connect's workers send no additions.
 
 use highwater_api::overview::ConnectorKind;
 use highwater_api::snapshots::StaleTable;

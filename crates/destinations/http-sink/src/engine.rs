@@ -292,8 +292,7 @@ impl Engine {
         let signer = self.signer.current(&*self.context).await;
         let sent = self.state().health.send();
         let mut response = self.client.send(request, &signer).await;
-        self.context
-            .note_attempt(response.attempt.clone(), RecentRequest::content(self, request));
+        self.context.note_attempt(response.attempt.clone(), RecentRequest::content(self, request));
         // Many receivers answer a wrong signature with 400, for which a good record would be skipped.
         if matches!(response.outcome, ResponseOutcome::Rejected | ResponseOutcome::Refused)
             && self.signer.has_replaced(&*self.context, &signer).await

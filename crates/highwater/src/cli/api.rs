@@ -13,6 +13,7 @@ use highwater_net::tls::ClientTls;
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::operator::Operator;
 use highwater_pipeline_traits::server::{Server, decode, refusal};
+use highwater_pipeline_traits::text::safe;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -32,6 +33,9 @@ pub(crate) const UNREACHABLE: &str = "UNREACHABLE";
 /// Error code for a server that accepted the connection but did not respond.
 const SERVER_SILENT: &str = "SERVER_SILENT";
 
+/// The route that needs no login, answers during the start, and states the server's version.
+const LIVENESS: &str = "/highwater/v1/health/live";
+
 const UNKNOWN_OUTCOME: &str =
     "the request may or may not have completed; the server continues to process it";
 const EARLIER_CHANGES: &str =
@@ -41,6 +45,8 @@ const EARLIER_CHANGES: &str =
 const LAUNCH_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum wait for a server that reports that it is starting.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
+
+const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(90);
@@ -77,6 +83,8 @@ pub(crate) struct Api {
     tls: Option<ClientTls>,
     /// Whether a request has been sent. Only the first request waits for the server to start.
     has_sent_request: AtomicBool,
+    /// Whether the server's version has yet to be checked.
+    needs_version_check: AtomicBool,
     /// Set once the server has accepted a change from this command.
     has_changed: AtomicBool,
     /// Whether the latest request timed out.
@@ -113,6 +121,7 @@ impl Api {
             tls,
             terminal: Terminal::of(cli),
             has_sent_request: AtomicBool::new(false),
+            needs_version_check: AtomicBool::new(true),
             ..Self::new(url, authority)
         })
     }
@@ -126,6 +135,7 @@ impl Api {
             authority,
             tls: None,
             has_sent_request: AtomicBool::new(true),
+            needs_version_check: AtomicBool::new(false),
             has_changed: AtomicBool::new(false),
             is_silent: AtomicBool::new(false),
             probe_timeout: PROBE_TIMEOUT,
@@ -198,6 +208,40 @@ impl Api {
             return Err(CommandError::usage("the names . and .. cannot be used in a URL"));
         }
 
+        self.check_version().await?;
+        self.request(method, path, body).await
+    }
+
+    /// Fails if the server is of an earlier release, whose answers a command could misread.
+    async fn check_version(&self) -> Result<(), CommandError> {
+        if !self.needs_version_check.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+
+        let liveness = match self.request(Method::GET, LIVENESS, None).await {
+            Ok(liveness) => liveness,
+            Err(error) if error.code == UNREACHABLE || error.code == SERVER_SILENT => {
+                return Err(error);
+            }
+            // A proxy may not forward this route. The command's own request reports any other fault.
+            Err(_) => Value::Null,
+        };
+        if let Some(version) = liveness["version"].as_str()
+            && is_earlier_release(version, VERSION)
+        {
+            return Err(self.too_old(version));
+        }
+
+        self.needs_version_check.store(false, Ordering::Relaxed);
+        Ok(())
+    }
+
+    async fn request(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<Value, CommandError> {
         // Validations, plans and barriers store nothing, although their methods are not safe ones.
         let is_change = !method.is_safe()
             && !path.contains("/config/validate")
@@ -281,7 +325,7 @@ impl Api {
         let client = Client { response_timeout: self.probe_timeout, ..client.clone() };
         loop {
             tokio::time::sleep(self.probe_timeout).await;
-            let probe = Request::get(format!("{}/highwater/v1/health/live", self.url));
+            let probe = Request::get(format!("{}{LIVENESS}", self.url));
             if let Ok(probe) = probe.body(Bytes::new())
                 && matches!(client.send(probe).await, Err(HttpError::ResponseTimeout))
             {
@@ -371,6 +415,17 @@ impl Api {
         )
     }
 
+    fn too_old(&self, version: &str) -> CommandError {
+        let version = safe(version);
+        let what = format!(
+            "the server at {} is Highwater {version}, which is older than this command, {VERSION}",
+            self.url
+        );
+        CommandError::unchanged(Exit::Refused, "SERVER_TOO_OLD", what).remedy(format!(
+            "restart the server with Highwater {VERSION}, or run this command with Highwater {version}"
+        ))
+    }
+
     fn untrusted(&self, cause: String) -> CommandError {
         let what = format!("{} cannot be trusted: {cause}", self.url);
         CommandError::new(Exit::Unreachable, UNREACHABLE, what)
@@ -414,6 +469,17 @@ pub(crate) fn is_refused(error: &CommandError) -> bool {
     error.code == UNREACHABLE && error.what.contains("Connection refused")
 }
 
+/// Returns true if `server` has a lower major or minor version than `own`. Patch releases have the
+/// same routes.
+fn is_earlier_release(server: &str, own: &str) -> bool {
+    major_and_minor(server).zip(major_and_minor(own)).is_some_and(|(server, own)| server < own)
+}
+
+fn major_and_minor(version: &str) -> Option<(u64, u64)> {
+    let mut numbers = version.split('.');
+    Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
+}
+
 /// Returns a server's host and port, and whether it uses TLS.
 fn parse_server_url(url: &str) -> Result<(Authority, bool), CommandError> {
     // A login in the URL would be visible to every user of the machine.
@@ -445,6 +511,53 @@ mod tests {
     use clap::Parser as _;
 
     use super::*;
+
+    /// Returns a client that has already checked its server's version.
+    fn checked(url: &str) -> Api {
+        let api = Api::of(&Cli::parse_from(["highwater", "--url", url, "doctor"])).unwrap();
+        Api { needs_version_check: AtomicBool::new(false), ..api }
+    }
+
+    /// Deletes a connector twice on a server of this version. Returns the last result, and the
+    /// methods of the requests that the server has received.
+    async fn delete_twice(version: &'static str) -> (Result<Value, CommandError>, Vec<Method>) {
+        let (sender, received) = std::sync::mpsc::channel();
+        let router = axum::Router::new().fallback(move |method: Method| {
+            sender.send(method).unwrap();
+            std::future::ready(axum::Json(serde_json::json!({ "version": version })))
+        });
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        tokio::spawn(axum::serve(listener, router).into_future());
+
+        let api = Api::of(&Cli::parse_from(["highwater", "--url", &url, "doctor"])).unwrap();
+        drop(api.call(Method::DELETE, "/connectors/a", None).await);
+        let result = api.call(Method::DELETE, "/connectors/a", None).await;
+        (result, received.try_iter().collect())
+    }
+
+    #[tokio::test]
+    async fn an_older_server_receives_no_change() {
+        let (result, methods) = delete_twice("0.6.0").await;
+        let error = result.unwrap_err();
+        assert_eq!((error.exit, &*error.code), (Exit::Refused, "SERVER_TOO_OLD"));
+        assert_eq!(methods, [Method::GET, Method::GET]);
+    }
+
+    #[tokio::test]
+    async fn the_version_of_a_current_server_is_checked_once() {
+        let (result, methods) = delete_twice(VERSION).await;
+        result.unwrap();
+        assert_eq!(methods, [Method::GET, Method::DELETE, Method::DELETE]);
+    }
+
+    #[test]
+    fn only_major_and_minor_versions_are_compared() {
+        assert!(is_earlier_release("0.9.5", "0.10.0"));
+        for server in ["0.10.0", "0.11.0", "1.0.0", "unknown"] {
+            assert!(!is_earlier_release(server, "0.10.1"), "{server}");
+        }
+    }
 
     #[test]
     fn decoding_keeps_the_spelling_of_numbers() {
@@ -507,7 +620,7 @@ mod tests {
         use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        let api = Api::of(&Cli::parse_from(["highwater", "--url", &url, "doctor"])).unwrap();
+        let api = checked(&url);
         let put = async |status: &str| {
             let answers = async {
                 let (mut stream, _) = listener.accept().await.unwrap();
@@ -528,8 +641,7 @@ mod tests {
         // As for a stopped process, the kernel accepts the connections.
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        let cli = Cli::parse_from(["highwater", "--url", &url, "doctor"]);
-        let api = || Api { probe_timeout: Duration::from_millis(50), ..Api::of(&cli).unwrap() };
+        let api = || Api { probe_timeout: Duration::from_millis(50), ..checked(&url) };
         let delete = async |api: &Api| api.call(Method::DELETE, "/connectors/a", None).await;
         assert_eq!(delete(&api()).await.unwrap_err().kept, UNKNOWN_OUTCOME);
 

@@ -53,7 +53,7 @@ pub(crate) async fn run(cli: &Cli, watch: bool, check: bool) -> Result<(), Comma
 
 /// Fails if a pipeline needs a person.
 fn require_no_attention(overview: &ServerOverview) -> Result<(), CommandError> {
-    let troubled = overview.pipelines.iter().filter(|it| needs_attention(it));
+    let troubled = overview.pipelines.iter().filter(|it| it.needs_attention != Some(false));
     let names: Vec<_> = troubled.flat_map(pipeline_names).collect();
     if names.is_empty() {
         return Ok(());
@@ -62,12 +62,6 @@ fn require_no_attention(overview: &ServerOverview) -> Result<(), CommandError> {
     let what = format!("a person should look at pipeline {}", cell(&names, |name| safe(name)));
     Err(CommandError::new(Exit::Failed, "PIPELINE_CONDITION", what)
         .remedy("follow the advice of each problem, then run highwater status --check again"))
-}
-
-/// Returns true if a pipeline needs a person. For an older server, which reports only the condition, that is
-/// any pipeline that is not running.
-fn needs_attention(pipeline: &PipelineOverview) -> bool {
-    pipeline.needs_attention.unwrap_or(pipeline.condition != Condition::Running)
 }
 
 /// Prints the overview repeatedly until the user interrupts the command. Continues across a restart
@@ -221,7 +215,6 @@ fn connector_problems(connector: &ConnectorOverview) -> Option<String> {
     let letters = dead_letter_summary(name, connector.dead_letters.as_deref());
     lines.extend(letters.map(|text| ("dead letters", text)));
     for (index, warning) in connector.warnings.iter().enumerate() {
-        // An older server sends no details.
         let is_acknowledged =
             connector.warning_details.get(index).is_some_and(|it| it.acknowledged);
         lines.push((if is_acknowledged { "acknowledged" } else { "warning" }, warning.clone()));

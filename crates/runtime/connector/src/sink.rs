@@ -20,9 +20,7 @@ use crate::definitions::Definitions;
 use crate::{
     Claim, Config, ConfigDef, ConnectorError, Fact, Hw, Problem, SideTopics, TableDescription,
 };
-use operations::{
-    Attempt, AttemptContent, Replay, RuleSettings, SampleRow, WorkerOptions,
-};
+use operations::{Attempt, AttemptContent, Replay, RuleSettings, SampleRow, WorkerOptions};
 use removal_evidence::RemovalEvidence;
 
 /// The next offset to read in each partition. An offset covers all records before it.

@@ -43,9 +43,7 @@ pub use reviewed::{EVERY_TABLE, NewNames, ReviewedNames, ReviewedTable, ShapeRev
 pub use row_format::RowFormat;
 pub use row_versions::RowVersions;
 pub use tested_columns::TestedColumns;
-pub use typed::{
-    ANY_JSON, typed_column_json_type, typed_column_value, typed_value,
-};
+pub use typed::{ANY_JSON, typed_column_json_type, typed_column_value, typed_value};
 pub use warning::{OLD_VALUES_REPORT, OldValues, Warning, warnings};
 pub use whole_rows::{
     LOB_MODE, PartialTables, ReplacingWebhook, catalog_with_omitted_lobs, omits_unchanged_lobs,

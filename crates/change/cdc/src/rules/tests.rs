@@ -338,7 +338,8 @@ fn a_mask_hides_generated_copies_whole_also_in_versions_that_lack_the_inputs() {
     // The last three steps read the log again.
     for (position, version) in [("3", 2), ("2", 1), ("3", 2), ("4", 2)] {
         let types = crate::schema::described_types::DescribedTypes::default();
-        let found = history.resolve_typed("s.t", seen.clone(), inputs.clone(), types, (position, 0));
+        let found =
+            history.resolve_typed("s.t", seen.clone(), inputs.clone(), types, (position, 0));
         assert_eq!((found.description.version, found.change), (version, None), "{position}");
     }
 

@@ -38,7 +38,7 @@ pub use runtime::{
     CatalogColumn, CatalogTable, Context, DatabaseConnector, DatabasePlugin, DatabaseSource,
     Described, Entry, EntryId, Header, State, StateEntry, StoredOffset, publish_status, tick,
 };
-pub use settings::{Dialect, SnapshotMode, SourceSettings, name_filter, patch_command};
+pub use settings::{Dialect, SnapshotMode, SourceSettings, name_filter};
 pub use status::{Status, Warnings};
 
 type Result<T, E = highwater_connector::ConnectorError> = std::result::Result<T, E>;

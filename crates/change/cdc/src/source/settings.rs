@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use highwater_connector::remedy::{Action, OffsetEdit, RESTART_CONNECTOR, insert_before};
 use highwater_connector::{
-    CONNECTOR_NAME, Config, ConnectorError, ErrorKind, Problem, RecordPath, TableDescription,
-    patterns,
+    Config, ConnectorError, ErrorKind, Problem, RecordPath, TableDescription, patterns,
 };
 
 use super::Result;
@@ -230,12 +229,6 @@ impl AsRef<Self> for SourceSettings {
     fn as_ref(&self) -> &Self {
         self
     }
-}
-
-/// Returns the command that applies a setting, given as `key=value`. Prefer [`Action::set`], which
-/// quotes the value.
-pub fn patch_command(setting: &str) -> String {
-    format!("highwater connector patch {CONNECTOR_NAME} {setting}")
 }
 
 /// Builds a name filter from the settings `<kind>.include.list` and `<kind>.exclude.list`, where

@@ -22,8 +22,8 @@ pub async fn record_cutover(
 /// Returns the sinks that were cut over into the target with this label.
 pub async fn cut_over_sinks(api: &dyn Server, target: &str) -> Result<Vec<String>, CommandError> {
     let list = match fetch::<CutoverList>(api, CUTOVERS).await {
-        // The server is of an earlier release, or the user's grants cover only connectors.
-        Err(error) if matches!(error.exit, Exit::NotFound | Exit::Denied) => return Ok(Vec::new()),
+        // The user's grants cover only connectors.
+        Err(error) if error.exit == Exit::Denied => return Ok(Vec::new()),
         list => list?,
     };
     Ok(list.cutovers.into_iter().filter(|it| it.target == target).map(|it| it.sink).collect())

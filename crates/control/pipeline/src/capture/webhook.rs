@@ -192,7 +192,7 @@ impl Webhook {
             config[SECRETS] = secret.into();
         }
 
-        if stored.is_none() && Client::new(api).plugin_has_key("HttpSink", NOT_FOUND_KEY).await {
+        if stored.is_none() {
             config[NOT_FOUND_KEY] = NOT_FOUND_MS.into();
         }
 
@@ -217,9 +217,7 @@ impl Webhook {
 
         if stored.is_none() {
             for (key, value) in of_new_webhook(&settings_of(&config)) {
-                if Client::new(api).plugin_has_key("HttpSink", &key).await {
-                    config[key] = value.into();
-                }
+                config[key] = value.into();
             }
         }
 

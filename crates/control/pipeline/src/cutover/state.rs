@@ -19,7 +19,7 @@ pub(super) fn moves(marker: &Marker, name: &str) -> bool {
     marker.relocation.as_ref().is_some_and(|relocation| relocation.moves(name))
 }
 
-/// Returns true if the server is of an earlier release, or the user is no administrator.
+/// Returns true if the server has no such pipeline, or the user is no administrator.
 pub(super) const fn is_unavailable(error: &CommandError) -> bool {
     matches!(error.exit, Exit::NotFound | Exit::Denied)
 }

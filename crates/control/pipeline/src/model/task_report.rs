@@ -1,4 +1,4 @@
-//! A task's entry in a connector's status. Older servers send fewer members. No I/O.
+//! A task's entry in a connector's status. No I/O.
 
 use highwater_pipeline_traits::ConnectorState;
 use highwater_pipeline_traits::server::status::tasks;
@@ -63,9 +63,6 @@ impl TaskDetails {
 pub(crate) struct WarningFacts {
     #[serde(deserialize_with = "or_default")]
     pub(crate) warnings: String,
-    /// The warnings about snapshots that have ended. Servers up to release 0.3.0 do not list them.
-    #[serde(deserialize_with = "or_default")]
-    pub(crate) outdated_warnings: Option<String>,
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
 //! Checks the source and the one copy that a command names. Unlike the leader, a command can prompt
-//! for passwords, and may face an older server.
+//! for passwords.
 
 use highwater_connector::FindingCause;
 use highwater_pipeline_traits::connector::PASSWORD;
@@ -162,7 +162,7 @@ impl RequestedCopy {
         PipelineIntent::of_command(source, vec![copy])
     }
 
-    /// Turns the audit on, unless the operator has decided, or the sink or the server lacks it.
+    /// Turns the audit on, unless the operator has decided, or the sink lacks it.
     async fn enable_audit(&mut self, api: &dyn Server) {
         let config = &mut self.copy.draft.sink_config;
         let class = plain(&config["connector.class"]);

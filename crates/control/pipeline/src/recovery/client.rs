@@ -134,7 +134,7 @@ pub async fn wait_for_automatic(api: &dyn Server, name: &str, error: &CommandErr
 
 /// Has the server update the record of a pipeline's rules now, which it otherwise does within seconds.
 pub async fn record_rules(api: &dyn Server, name: &str) {
-    // An older server has no such route.
+    // A failure only delays the update.
     drop(Client::new(api).refresh_rules(name).await);
 }
 

@@ -27,7 +27,7 @@ use crate::source::plan::{SourceRequest, TABLES, tables_of};
 use crate::waiting::goal::Goal;
 
 pub use first_copy::FirstCopy;
-pub use progress::{finished_snapshot_warnings, progress_of, warn_of_skipped};
+pub use progress::{progress_of, warn_of_skipped};
 
 /// A requested replication. Call [`Self::check`], [`Self::start`] and then [`Self::catch_up`].
 pub struct Replication {

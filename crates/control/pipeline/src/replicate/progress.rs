@@ -1,19 +1,13 @@
 //! Reads the progress and the warnings of a running pipeline.
 
-use std::collections::HashSet;
-
 use highwater_api::overview::ConnectorOverview;
-use highwater_api::snapshots::{SnapshotProgress, SnapshotState};
 use highwater_pipeline_traits::Client;
 use highwater_pipeline_traits::connector::Connectors;
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::server::status::warnings;
-use highwater_pipeline_traits::server::watch::Watch;
 use highwater_pipeline_traits::server::{Server, fetch, own_path};
 use highwater_pipeline_traits::units::grouped;
 use serde_json::{Value, json};
 
-use crate::model::task_report::TaskReport;
 use crate::waiting::catch_up::through_outage;
 
 /// Returns the pipeline's progress. 64-bit numbers are strings (rule U1), and unknown ones are null.
@@ -73,27 +67,4 @@ pub async fn warn_of_skipped(api: &dyn Server, Connectors { source, sink, .. }: 
             grouped(&count)
         ));
     }
-}
-
-/// Returns the source connector's outdated warnings: those that say that a table is being read in a
-/// snapshot, although that snapshot has ended.
-pub async fn finished_snapshot_warnings(api: &dyn Server, source: &str) -> HashSet<String> {
-    let status = Watch::new(api, source).status().await.unwrap_or_default();
-    if let Some(outdated) = TaskReport::first_in(&status).details.facts.outdated_warnings {
-        return outdated.lines().map(str::to_owned).collect();
-    }
-    let report = fetch(api, &own_path(source, "/snapshots")).await.unwrap_or_default();
-    finished_in_0_3(&status, &report)
-}
-
-/// Recognizes the same warnings of a server up to release 0.3.0, which does not list them.
-fn finished_in_0_3(status: &Value, report: &SnapshotProgress) -> HashSet<String> {
-    let is_finished = |warning: &&str| {
-        let Some(start) = warning.strip_suffix(" is read in a snapshot") else { return false };
-        !report.tables.iter().any(|entry| {
-            entry.state != SnapshotState::Completed
-                && start.ends_with(&format!("; {}", entry.table))
-        })
-    };
-    warnings(status).into_iter().filter(is_finished).map(str::to_owned).collect()
 }

@@ -220,7 +220,7 @@ pub(crate) async fn offer_clearing(
     let Ok(excluded) = Patterns::new(hidden, false) else { return };
 
     for sink in sinks {
-        // A connector that does not exist yet has no old values, and an older server has no such reports.
+        // A connector that does not exist yet has no old values.
         let reading = read_clearing_statements(api, source, sink, &excluded);
         match if_found(within(CLEARING_TIMEOUT, reading).await) {
             Ok(Some(statements)) if !statements.is_empty() => api.operator().note(&format!(

@@ -3,14 +3,13 @@
 use highwater_connector::definitions::NOT_CAPTURED;
 use highwater_connector::{FindingCause, SourceKind};
 use highwater_database::postgres::code::TLS_HANDSHAKE;
-use highwater_pipeline_traits::connector::PASSWORD;
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::operator::Operator;
 use highwater_pipeline_traits::remedy;
 use highwater_pipeline_traits::remedy::{Choice, RETRY, Remedy};
 use highwater_pipeline_traits::selection::EXTENSION_TABLES;
 use highwater_pipeline_traits::server::findings::{prerequisites, prerequisites_and_warnings};
-use highwater_pipeline_traits::text::{or_dash, plain, safe};
+use highwater_pipeline_traits::text::{or_dash, safe};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -37,10 +36,10 @@ struct CheckFinding {
     remedy: Option<String>,
     /// The configuration keys that it concerns.
     #[serde(deserialize_with = "or_default")]
-    keys: Option<Vec<String>>,
+    keys: Vec<String>,
     /// Whether a lock kept the checks from finishing.
     #[serde(deserialize_with = "or_default")]
-    busy: Option<bool>,
+    busy: bool,
 }
 
 impl CheckFinding {
@@ -51,7 +50,7 @@ impl CheckFinding {
     /// Returns true for a finding that one of the specific reports shows.
     fn has_own_report(&self) -> bool {
         [NOT_CAPTURED, DELETES, TLS_HANDSHAKE].into_iter().any(|code| self.has_code(code))
-            || self.is_about(EXTENSION_TABLES) == Some(true)
+            || self.is_about(EXTENSION_TABLES)
     }
 
     fn has_code(&self, code: &str) -> bool {
@@ -70,10 +69,8 @@ impl CheckFinding {
         kind.cause_of(self.code.as_deref()?)
     }
 
-    /// Returns `None` for a finding without keys. Servers and plugins up to release 0.3.0 send none,
-    /// so the caller must then recognize their wording, which can no longer change.
-    fn is_about(&self, key: &str) -> Option<bool> {
-        Some(self.keys.as_ref()?.iter().any(|concerned| concerned == key))
+    fn is_about(&self, key: &str) -> bool {
+        self.keys.iter().any(|concerned| concerned == key)
     }
 }
 
@@ -117,7 +114,7 @@ impl FindingsReview {
                 let finding = CheckFinding::of(json);
                 // An earlier exclusion may belong to a removed table or a renamed column.
                 if !finding.is_note()
-                    && finding.is_about(EXCLUDED_COLUMNS) != Some(true)
+                    && !finding.is_about(EXCLUDED_COLUMNS)
                     && finding.cause(plan.form.kind()) == Some(FindingCause::TableUnusable)
                 {
                     json["severity"] = "error".into();
@@ -126,7 +123,7 @@ impl FindingsReview {
         }
 
         if has_new_exclusions {
-            reject_unmatched_columns(operator, &mut findings, &plain(&config[EXCLUDED_COLUMNS]));
+            reject_unmatched_columns(operator, &mut findings);
         }
         if plan.given.contains_key(tables_key) {
             findings.iter_mut().for_each(|finding| name_tables_flag(finding, tables_key));
@@ -182,7 +179,7 @@ impl FindingsReview {
 
     /// Names the tables that are left out because they belong to extensions.
     pub(super) fn report_extension_tables(&self, operator: &dyn Operator) {
-        for finding in self.decoded().filter(|it| it.is_about(EXTENSION_TABLES) == Some(true)) {
+        for finding in self.decoded().filter(|it| it.is_about(EXTENSION_TABLES)) {
             let what = safe(or_dash(&finding.what));
             let remedy = safe(or_dash(&finding.remedy));
             operator.note(&format!("{what}; {remedy}"));
@@ -241,8 +238,7 @@ fn name_tables_flag(finding: &mut Value, key: &str) {
 /// repeats them.
 fn is_busy(finding: &Value) -> bool {
     let finding = CheckFinding::of(finding);
-    finding.has_code("SOURCE_SILENT")
-        || finding.busy.unwrap_or_else(|| is_lock_timeout_in_0_3(&finding))
+    finding.has_code("SOURCE_SILENT") || finding.busy
 }
 
 /// Returns true if another password may help.
@@ -252,19 +248,17 @@ pub(crate) fn is_login_refused(
     password_key: &str,
 ) -> bool {
     findings.iter().map(CheckFinding::of).any(|finding| {
-        finding.cause(kind) == Some(FindingCause::LoginRefused)
-            || finding.is_about(password_key).unwrap_or_else(|| is_refusal_in_0_3(&finding))
+        finding.cause(kind) == Some(FindingCause::LoginRefused) || finding.is_about(password_key)
     })
 }
 
-/// Turns the warning about a pattern of `list` that matches no column into an error, because the
+/// Turns the warning about an exclusion that matches no column into an error, because the
 /// column that a mistyped name was meant to hide would be captured.
-fn reject_unmatched_columns(operator: &dyn Operator, findings: &mut [Value], list: &str) {
+fn reject_unmatched_columns(operator: &dyn Operator, findings: &mut [Value]) {
     let option = operator.wording(Choice::ExcludedColumns.into());
     for json in findings {
         let finding = CheckFinding::of(json);
-        if finding.is_about(EXCLUDED_COLUMNS).unwrap_or_else(|| is_unmatched_in_0_3(&finding, list))
-        {
+        if finding.is_about(EXCLUDED_COLUMNS) {
             json["severity"] = "error".into();
             json["do"] = format!(
                 "correct {option}, which takes TABLE.COLUMN. {OPTIONAL_HINT}; its table must exist"
@@ -274,27 +268,9 @@ fn reject_unmatched_columns(operator: &dyn Operator, findings: &mut [Value], lis
     }
 }
 
-// The functions below recognize the findings of releases up to 0.3.0 by their wording.
-
-fn is_lock_timeout_in_0_3(finding: &CheckFinding) -> bool {
-    or_dash(&finding.what).contains("(SQLSTATE 55P03)")
-}
-
-fn is_refusal_in_0_3(finding: &CheckFinding) -> bool {
-    match finding.code.as_deref() {
-        // This code also reports TLS errors.
-        Some("SQLSERVER_LOGIN") => or_dash(&finding.remedy).contains(PASSWORD),
-        _ => or_dash(&finding.what).contains("ORA-01017"),
-    }
-}
-
-fn is_unmatched_in_0_3(finding: &CheckFinding, list: &str) -> bool {
-    let what = or_dash(&finding.what);
-    what.contains("matches no") && list.split(',').any(|pattern| what.contains(pattern))
-}
-
 #[cfg(test)]
 mod tests {
+    use highwater_pipeline_traits::connector::PASSWORD;
     use serde_json::json;
 
     use super::*;
@@ -302,7 +278,7 @@ mod tests {
 
     fn is_rejected(finding: Value) -> bool {
         let mut findings = [finding];
-        reject_unmatched_columns(&(), &mut findings, "t.email,t.crad");
+        reject_unmatched_columns(&(), &mut findings);
         findings[0]["severity"] == "error"
     }
 
@@ -338,8 +314,6 @@ mod tests {
     fn a_lock_timeout_is_recognized_in_any_wording() {
         assert!(is_busy(&json!({ "what": "reworded", "busy": true })));
         assert!(!is_busy(&json!({ "what": "no such table (SQLSTATE 42P01)" })));
-        // Release 0.3.0.
-        assert!(is_busy(&json!({ "what": "lock timeout (SQLSTATE 55P03)" })));
     }
 
     #[test]
@@ -349,27 +323,12 @@ mod tests {
     }
 
     #[test]
-    fn a_mistyped_exclusion_is_rejected_with_a_0_3_server() {
-        for what in [
-            "the column pattern t.crad matches no column of a captured table",
-            "the rule for t.other, t.crad matches no captured column",
-            "the column pattern t.crad matches no captured column",
-        ] {
-            assert!(is_rejected(json!({ "what": what })), "{what}");
-            assert!(!is_rejected(json!({ "what": what.replace("crad", "masked") })), "{what}");
-        }
-    }
-
-    #[test]
     fn only_rejected_credentials_ask_for_a_password() {
         for (finding, expected) in [
             (json!({ "code": "PG_LOGIN_REFUSED" }), true),
             (json!({ "code": "SQLSERVER_LOGIN", "keys": [PASSWORD] }), true),
             (json!({ "code": "SQLSERVER_LOGIN", "do": "enable TLS on the server" }), false),
             (json!({ "keys": ["database.user"] }), false),
-            // Release 0.3.0.
-            (json!({ "code": "SQLSERVER_LOGIN", "do": "check database.password" }), true),
-            (json!({ "what": "ORA-01017: invalid username/password" }), true),
         ] {
             let findings = [finding];
             assert_eq!(

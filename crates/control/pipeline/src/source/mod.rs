@@ -137,7 +137,7 @@ fn report_and_require_ready(
     Ok(review.report_left_out(operator))
 }
 
-/// Lets a new source recover by itself, unless the operator has decided or the server cannot.
+/// Lets a new source recover by itself, unless the operator has decided or the source cannot.
 async fn enable_recovery(
     api: &dyn Server,
     plan: &mut SourceConfigBuilder,

@@ -10,12 +10,12 @@ use highwater_api::repair::{
 use highwater_api::verify::{
     ComparedTable, FinishedComparison, VerifyRequest, VerifyStage, VerifyState, VerifyStatus,
 };
+use highwater_pipeline_traits::Client;
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::kind::INCOMPLETE;
 use highwater_pipeline_traits::server::{Server, fetch, own_path, post};
 use highwater_pipeline_traits::text::{columns, safe};
 use highwater_pipeline_traits::units::grouped;
-use highwater_pipeline_traits::{Client, if_found};
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
@@ -225,10 +225,8 @@ impl Verified {
 
         let mut plans = Vec::new();
         for copy in self.0.iter().filter(|copy| copy.status.source.is_some()) {
-            // An earlier release lacks the route.
-            let status =
-                if_found(fetch::<RebuildStatus>(api, &own_path(&copy.sink, "/rebuild")).await)?;
-            let mut stopped = status.unwrap_or_default().stopped;
+            let status: RebuildStatus = fetch(api, &own_path(&copy.sink, "/rebuild")).await?;
+            let mut stopped = status.stopped;
             stopped.retain(|table| !copy.rebuilt.contains(table));
 
             if !stopped.is_empty() {

@@ -74,20 +74,12 @@ pub(crate) struct Reached {
 /// Waits until a source connector has written all changes that were committed before this call.
 ///
 /// # Errors
-/// Fails with [`UNSUPPORTED`] if the server or the connector does not support barrier requests.
+/// Fails with [`UNSUPPORTED`] if the connector does not support barrier requests.
 pub(crate) async fn barrier(api: &dyn Server, source: &str) -> Result<Reached, CommandError> {
     let path = own_path(source, "/barrier");
     let mut body = BarrierRequest::default();
     loop {
-        let answer: Barrier = match through_outage(async || post(api, &path, &body).await).await {
-            Ok(answer) => answer,
-            // Release 0.2.0 denies most users a POST to an unknown path, but not a GET.
-            Err(error) if matches!(error.exit, Exit::NotFound | Exit::Denied) => {
-                let is_unknown = Client::new(api).lacks_route(&path).await;
-                return Err(if is_unknown { outdated_server() } else { error });
-            }
-            Err(error) => return Err(error),
-        };
+        let answer: Barrier = through_outage(async || post(api, &path, &body).await).await?;
         if answer.state == BarrierState::Reached {
             return decode_reached(answer);
         }
@@ -107,15 +99,6 @@ fn decode_reached(
         CommandError::unchanged(Exit::Failed, "MALFORMED", what)
     })?;
     Ok(Reached { trail, offset, stale_tables })
-}
-
-fn outdated_server() -> CommandError {
-    CommandError::unchanged(
-        Exit::Refused,
-        UNSUPPORTED,
-        "the server is older than 0.3.0, and has no barriers",
-    )
-    .remedy("upgrade the server, or omit --connector")
 }
 
 /// Waits until the sink's target database has confirmed all records before offset `end` of the

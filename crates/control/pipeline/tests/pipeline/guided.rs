@@ -2,8 +2,8 @@
 
 use highwater_connector::AllowedPaths;
 use highwater_http_sink::AllowedUrls;
-use highwater_pipeline::lifecycle::Context;
 use highwater_pipeline::guided::{Action, Admitted, Outcome, Requester};
+use highwater_pipeline::lifecycle::Context;
 use highwater_pipeline_traits::operator::Operator as _;
 use serde_json::json;
 

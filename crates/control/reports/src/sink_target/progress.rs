@@ -78,45 +78,16 @@ fn is_running(connector: &DetailedStatus) -> bool {
     !connector.tasks.is_empty() && connector.tasks.iter().all(is_well)
 }
 
-/// The tables whose copies a sink reports as incomplete.
-#[derive(PartialEq, Eq, Debug, Default)]
-struct IncompleteCopies<'a> {
-    /// The SQL sink uses the names in the target, and other sinks those in the source.
-    names: Vec<&'a str>,
-    /// Whether the sink knows further tables that it does not name.
-    has_more: bool,
-}
-
-impl<'a> IncompleteCopies<'a> {
-    fn of(sink: &'a DetailedStatus) -> Self {
-        match sink.task_fact("tables_incomplete").or_else(|| sink.task_fact("copies_incomplete")) {
-            Some(list) => Self { names: list.split(", ").collect(), has_more: false },
-            None => Self::of_sql_sink_0_3(sink),
-        }
-    }
-
-    /// Reads the warning of a worker of release 0.3.0, which names one table and counts the others.
-    fn of_sql_sink_0_3(sink: &'a DetailedStatus) -> Self {
-        let warnings = sink.task_fact("warnings").unwrap_or_default().lines();
-        let mut warnings = warnings.filter_map(|line| line.strip_prefix("table "));
-        let Some(warning) = warnings.find(|line| line.contains("; check the copy with")) else {
-            return Self::default();
-        };
-        let causes =
-            [" was dropped in the target", " may have wrong or", " has changes that could"];
-        let name = causes.iter().find_map(|cause| Some(warning.split_once(cause)?.0));
-        let recreated =
-            sink.task_fact("tables_recreated").into_iter().flat_map(|list| list.split(", "));
-        Self {
-            names: name.into_iter().chain(recreated).collect(),
-            has_more: name.is_none() || warning.contains(" more tables are incomplete)"),
-        }
-    }
+/// Returns the tables whose copies a sink reports as incomplete. The SQL sink uses the names in the
+/// target, and other sinks those in the source.
+fn incomplete_copies(sink: &DetailedStatus) -> Vec<&str> {
+    let list = sink.task_fact("tables_incomplete").or_else(|| sink.task_fact("copies_incomplete"));
+    list.map(|list| list.split(", ").collect()).unwrap_or_default()
 }
 
 /// Returns true if a sink reports that its copy of a table differs from the source.
 pub(crate) fn has_incomplete_copy(sink: &DetailedStatus) -> bool {
-    IncompleteCopies::of(sink) != IncompleteCopies::default()
+    !incomplete_copies(sink).is_empty()
 }
 
 /// A table's name in the source, and the name under which a SQL sink reports it.
@@ -140,9 +111,9 @@ impl Replication {
         let stale: BTreeMap<_, _> =
             self.source.stale_tables().map(|it| (it.table.as_str(), it)).collect();
 
-        let defects = IncompleteCopies::of(&self.sink);
+        let defects = incomplete_copies(&self.sink);
         let is_listed = |name: &&str| subjects.iter().any(|subject| subject.is_named(name));
-        let settled = self.settled(defects.has_more || !defects.names.iter().all(is_listed));
+        let settled = self.settled(!defects.iter().all(is_listed));
 
         let decide = |subject: &Subject<'_>| {
             let table = subject.table;
@@ -152,7 +123,7 @@ impl Replication {
                 progress
             } else if self.lists("tables_unfilled", table) {
                 Progress::because(State::Stale, UNFILLED)
-            } else if defects.names.iter().any(|name| subject.is_named(name)) {
+            } else if defects.iter().any(|name| subject.is_named(name)) {
                 Progress::because(State::Stale, INCOMPLETE)
             } else {
                 settled.clone()
@@ -341,16 +312,11 @@ mod tests {
     #[test]
     fn a_defect_that_the_sink_does_not_name_casts_doubt_on_every_table() {
         use State::{Following, Stale, Unknown};
-        let warned = |name: &str, others: &str| {
-            let warning = format!(
-                "table {name} has changes that could not be applied completely{others}; check the copy with"
-            );
-            states(|it| it.sink = sink_with("warnings", &warning))
-        };
-        assert_eq!(warned("a", ""), [Stale, Following]);
-        assert_eq!(warned("a", " (1 more tables are incomplete)"), [Stale, Unknown]);
         assert_eq!(states(|it| it.sink = sink_with("copies_incomplete", "a, s.b")), [Stale, Stale]);
-        assert_eq!(warned("other", ""), [Unknown, Unknown]);
+        assert_eq!(
+            states(|it| it.sink = sink_with("copies_incomplete", "other")),
+            [Unknown, Unknown]
+        );
         assert_eq!(
             states(|it| it.sink = sink_with("tables_incomplete", "s.b")),
             [Following, Stale]

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use highwater_connector::definitions::Definitions;
 use highwater_connector::{
-    Attempt, AttemptContent, ConnectorError, Receipt, RemovalEvidence, SideTopics, SinkContext, SinkRecord,
-    SourceBarrier, TableDescription, TopicPartition,
+    Attempt, AttemptContent, ConnectorError, Receipt, RemovalEvidence, SideTopics, SinkContext,
+    SinkRecord, SourceBarrier, TableDescription, TopicPartition,
 };
 use parking_lot::Mutex;
 

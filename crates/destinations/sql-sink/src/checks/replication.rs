@@ -496,7 +496,7 @@ impl Target for SqlTarget {
         draft: &Draft,
     ) -> Result<Map<String, Value>, CommandError> {
         self.keep_schema(api.operator(), draft)?;
-        self.adopts_tables = evolution::adopts_tables(api, draft).await?;
+        self.adopts_tables = evolution::adopts_tables(draft)?;
         if draft.stored_sink.is_some() {
             self.previous = Client::new(api).config(&draft.sink).await?;
         }

@@ -5,9 +5,7 @@ use std::io::IsTerminal as _;
 use std::time::{Duration, Instant};
 
 use highwater_api::ConnectorState;
-use highwater_pipeline::replicate::{
-    FirstCopy, finished_snapshot_warnings, progress_of, warn_of_skipped,
-};
+use highwater_pipeline::replicate::{FirstCopy, progress_of, warn_of_skipped};
 use highwater_pipeline::source::report_new_warnings;
 use highwater_pipeline::waiting::POLL_INTERVAL;
 use highwater_pipeline_traits::connector::Connectors;
@@ -62,7 +60,7 @@ pub(super) async fn show(
     }
 
     let mut progress = output::Progress::new();
-    let mut source_warnings = finished_snapshot_warnings(api, names.source).await;
+    let mut source_warnings = HashSet::new();
     let mut sink_warnings = HashSet::new();
     tokio::select! {
         reached = Box::pin(catch_up) => reached,

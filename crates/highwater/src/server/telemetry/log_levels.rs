@@ -220,5 +220,4 @@ mod tests {
             assert_eq!(levels.set(&name, LogLevel::Debug), [name], "add it to CRATES");
         }
     }
-
 }

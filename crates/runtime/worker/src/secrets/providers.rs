@@ -28,12 +28,8 @@ const LITERAL_KEYS: [&str; 4] =
 
 /// Extracts connector settings from a database URL. The arguments are the password's key, the URL
 /// and, for `${url-login:…}`, the connector's configuration.
-type LoginReader = Arc<
-    dyn Fn(&str, &str, Option<&Properties>) -> Result<Properties, String>
-        + Send
-        + Sync
-        ,
->;
+type LoginReader =
+    Arc<dyn Fn(&str, &str, Option<&Properties>) -> Result<Properties, String> + Send + Sync>;
 
 /// Lets `providers` resolve `${url-login:…}` and `${url-password:…}`. The worker knows no database, so
 /// `read` parses the URL.

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use highwater_connector::definitions::Definitions;
 use highwater_connector::{
-    Attempt, AttemptContent, Begin, Config, ConnectorError, Fact, Hold, Hw,
-    LogRecord, Position, Receipt, RemovalEvidence, SideTopics, SinkContext, SinkFailure,
-    SinkOffsets, SinkProgress, SinkRecord, SinkTask, SourceBarrier, SourceItem, SourceTask,
-    StaleTable, Start, TableDescription, TaskStore, TopicPartition, ValueFormat,
+    Attempt, AttemptContent, Begin, Config, ConnectorError, Fact, Hold, Hw, LogRecord, Position,
+    Receipt, RemovalEvidence, SideTopics, SinkContext, SinkFailure, SinkOffsets, SinkProgress,
+    SinkRecord, SinkTask, SourceBarrier, SourceItem, SourceTask, StaleTable, Start,
+    TableDescription, TaskStore, TopicPartition, ValueFormat,
 };
 
 use super::redact::Redactor;

@@ -51,13 +51,13 @@ pub(super) const FIELDS: &[&str] = &[
     "start_floor_scn",
     "start_open_scn",
     "start_open_xids",
-        "joined_tables",
-        "snapshot_starts",
-        "snapshots_held_by",
-        "renamed_columns",
-        "renamed_tables",
-        delivery_start::FIELD,
-        "starting_over",
+    "joined_tables",
+    "snapshot_starts",
+    "snapshots_held_by",
+    "renamed_columns",
+    "renamed_tables",
+    delivery_start::FIELD,
+    "starting_over",
 ];
 
 impl Position {

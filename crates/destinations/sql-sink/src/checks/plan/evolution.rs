@@ -10,7 +10,6 @@ use highwater_pipeline_traits::remedy;
 use highwater_pipeline_traits::remedy::Choice;
 use highwater_pipeline_traits::server::Server;
 use highwater_pipeline_traits::text::{plain, segment};
-use http::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -38,13 +37,12 @@ pub(crate) struct Configs<'a> {
     pub(crate) is_source_setting_given: bool,
 }
 
-/// Whether the server supports `schema.evolution=follow` for the sink, and `FOLLOW_IDS_KEY` for the
-/// source. Release 0.2.0 supports neither.
+/// The settings for schema changes that a new source's connector class has.
 #[derive(Clone, Copy, Default)]
-struct EvolutionSupport {
-    sink: bool,
-    source: bool,
-    /// Whether the source can put a new column's default into its schema change.
+struct SourceAbilities {
+    /// Whether it has [`FOLLOW_IDS_KEY`].
+    follows_ids: bool,
+    /// Whether it can put a new column's default into its schema change.
     defaults: bool,
 }
 
@@ -64,22 +62,18 @@ impl EvolutionChoice {
         api: &dyn Server,
         configs: &Configs<'_>,
     ) -> Result<Self, CommandError> {
-        let mut support = EvolutionSupport::default();
-        if configs.is_sink_new {
-            support.sink = accepts_follow(api).await?;
-        }
-
+        let mut abilities = SourceAbilities::default();
         if configs.is_source_new {
             let class = segment(&plain(&configs.source["connector.class"]));
             let keys = setting_names(api, &class).await?;
-            support.source = keys.iter().any(|key| key == FOLLOW_IDS_KEY);
-            support.defaults = keys.iter().any(|key| key == defaults::KEY);
+            abilities.follows_ids = keys.iter().any(|key| key == FOLLOW_IDS_KEY);
+            abilities.defaults = keys.iter().any(|key| key == defaults::KEY);
         }
-        Self::decide(configs, support)
+        Self::decide(configs, abilities)
     }
 
-    fn decide(configs: &Configs<'_>, support: EvolutionSupport) -> Result<Self, CommandError> {
-        let sets_sink = configs.is_sink_new && support.sink && configs.sink[KEY].is_null();
+    fn decide(configs: &Configs<'_>, abilities: SourceAbilities) -> Result<Self, CommandError> {
+        let sets_sink = configs.is_sink_new && configs.sink[KEY].is_null();
         let sink_follows = sets_sink || follows(configs.sink);
 
         // After a rename, the source normally takes a new snapshot of the table, which a sink that
@@ -94,20 +88,20 @@ impl EvolutionChoice {
             None
         } else if skips_rename_snapshot && !sink_follows {
             Some(false)
-        } else if sink_follows && configs.is_source_new && support.source {
+        } else if sink_follows && configs.is_source_new && abilities.follows_ids {
             // Only a new source is changed, because an existing one may have other consumers.
             Some(true)
         } else {
             None
         };
-        let applies_defaults = configs.is_source_new && support.defaults && sink_follows;
+        let applies_defaults = configs.is_source_new && abilities.defaults && sink_follows;
         Ok(Self { sets_sink, consumers_follow_ids, applies_defaults })
     }
 }
 
 /// Returns true if a new sink adopts the target's existing tables as its copies. It does so if the
-/// pipeline reverses a cut-over, and the server supports adoption.
-pub(crate) async fn adopts_tables(api: &dyn Server, draft: &Draft) -> Result<bool, CommandError> {
+/// pipeline reverses a cut-over.
+pub(crate) fn adopts_tables(draft: &Draft) -> Result<bool, CommandError> {
     if draft.options.reverses.is_none() {
         // Adoption by hand is rejected for a new sink of an existing source, because the tables would be
         // bound to the source's first definitions instead of its present ones.
@@ -121,43 +115,20 @@ pub(crate) async fn adopts_tables(api: &dyn Server, draft: &Draft) -> Result<boo
         return Ok(false);
     }
 
-    let keys = setting_names(api, "SqlSink").await?;
-    Ok(draft.stored_sink.is_none() && keys.iter().any(|key| key == ADOPTION))
+    Ok(draft.stored_sink.is_none())
 }
 
-/// A setting in the server's description of a plugin, or in its validation of a configuration.
+/// A setting in the server's description of a plugin.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct PluginSetting {
     name: String,
-    errors: Vec<String>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct ValidationResponse {
-    configs: Vec<ValidatedSetting>,
-}
-
-#[derive(Deserialize)]
-struct ValidatedSetting {
-    value: Option<PluginSetting>,
 }
 
 async fn setting_names(api: &dyn Server, class: &str) -> Result<Vec<String>, CommandError> {
     let answer = api.get(&format!("/connector-plugins/{class}/config")).await?;
     let settings = Vec::<PluginSetting>::deserialize(answer).unwrap_or_default();
     Ok(settings.into_iter().map(|setting| setting.name).collect())
-}
-
-async fn accepts_follow(api: &dyn Server) -> Result<bool, CommandError> {
-    let config = json!({ "connector.class": "SqlSink", KEY: FOLLOW });
-    let verdict =
-        api.call(Method::PUT, "/connector-plugins/SqlSink/config/validate", Some(&config)).await?;
-    let verdict = ValidationResponse::deserialize(verdict).unwrap_or_default();
-
-    let mut settings = verdict.configs.into_iter().filter_map(|config| config.value);
-    Ok(settings.any(|setting| setting.name == KEY && setting.errors.is_empty()))
 }
 
 #[cfg(test)]
@@ -172,7 +143,7 @@ mod tests {
         let by_id = json!({ FOLLOW_IDS_KEY: "true" });
         for (source, sink, [is_source_new, is_sink_new, is_supported], sets_sink, expected) in [
             (&plain, &plain, [true, true, true], true, Some(true)),
-            (&plain, &plain, [true, true, false], false, None),
+            (&plain, &plain, [true, true, false], true, None),
             (&plain, &basic, [true, true, true], false, None),
             (&plain, &plain, [false, false, true], false, None),
             (&plain, &plain, [false, true, true], true, None),
@@ -187,12 +158,8 @@ mod tests {
                 is_sink_new,
                 is_source_setting_given: false,
             };
-            let support = EvolutionSupport {
-                sink: is_supported,
-                source: is_supported,
-                defaults: is_supported,
-            };
-            let chosen = EvolutionChoice::decide(&configs, support).unwrap();
+            let abilities = SourceAbilities { follows_ids: is_supported, defaults: is_supported };
+            let chosen = EvolutionChoice::decide(&configs, abilities).unwrap();
             let applies_defaults = expected == Some(true);
             assert_eq!(
                 chosen,
@@ -201,7 +168,7 @@ mod tests {
             );
             configs.is_source_setting_given = true;
             assert_eq!(
-                EvolutionChoice::decide(&configs, support).is_err(),
+                EvolutionChoice::decide(&configs, abilities).is_err(),
                 expected == Some(false)
             );
         }

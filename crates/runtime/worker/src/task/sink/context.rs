@@ -8,10 +8,9 @@ use std::sync::{Arc, OnceLock, Weak};
 use async_trait::async_trait;
 use highwater_connector::definitions::Definitions;
 use highwater_connector::{
-    Attempt, AttemptContent, Config, ConnectorError, ErrorKind, LogRecord,
-    RebuildEdit, RebuildLedger, RebuildStore, Receipt, RemovalEvidence, RestartHistory, SideTopics,
-    SinkContext, SinkOffsets, SinkRecord, SourceBarrier, SourceReads, TableDescription,
-    TopicPartition,
+    Attempt, AttemptContent, Config, ConnectorError, ErrorKind, LogRecord, RebuildEdit,
+    RebuildLedger, RebuildStore, Receipt, RemovalEvidence, RestartHistory, SideTopics, SinkContext,
+    SinkOffsets, SinkRecord, SourceBarrier, SourceReads, TableDescription, TopicPartition,
 };
 use highwater_kafka_client::OffsetSpec;
 use parking_lot::{Mutex, MutexGuard};
