@@ -133,7 +133,7 @@ class DebeziumSettings(BusTest):
         self.verify()
         self.export_has_empty_plan()
 
-    def test_an_ignored_setting_of_the_source_waits_for_consent(self):
+    def test_an_ignored_setting_of_the_source_stays_ignored(self):
         self.start_bus()
         self.write({"bus": self.destination(NOT_COMPACTED)}, settings=NO_TOMBSTONES)
         self.apply()
@@ -142,10 +142,11 @@ class DebeziumSettings(BusTest):
         # Release 0.5.0 did not pass the setting on.
         self.highwater("connector", "patch", "shop-bus", "--unset", "tombstones.on.delete")
         self.reports("tombstones.on.delete has no effect")
-        self.assertIn("A change of tombstones.on.delete needs consent", self.apply())
+        self.apply("--yes")
         self.sql("DELETE FROM orders")
         self.assertEqual(operations(self.gets("bus.orders", 3)), "rd-")
 
+        self.write({"bus": self.destination(NOT_COMPACTED | NO_TOMBSTONES)}, settings=NO_TOMBSTONES)
         self.apply("--yes")
         wait_until("the warning ends", lambda: "no effect" not in self.status())
         self.sql("INSERT INTO orders VALUES (2, 'a'); DELETE FROM orders; INSERT INTO orders VALUES (3, 'b')")

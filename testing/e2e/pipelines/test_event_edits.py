@@ -26,10 +26,11 @@ class EventEdits(ShopTest):
         self.write({"hook": {"url": self.receiver.origin} | members})
         self.assertIn("no effect on orders", self.highwater("pipeline", "plan", self.file))
 
-    def test_a_stored_webhook_keeps_its_deletes_until_consent(self) -> None:
+    def test_a_stored_webhook_keeps_its_deletes_until_its_file_changes(self) -> None:
         self.serve()
         self.sql("ALTER TABLE orders REPLICA IDENTITY FULL")
-        self.write({"hook": {"url": self.receiver.origin, "mode": "events", "where": {"orders": "note <> 'void'"}}})
+        hook = {"url": self.receiver.origin, "mode": "events", "where": {"orders": "note <> 'void'"}}
+        self.write({"hook": hook})
         self.apply()
 
         # Release 0.5.0 stored no version.
@@ -39,9 +40,10 @@ class EventEdits(ShopTest):
         wait_until("a delete arrives", lambda: '"op":"d"' in self.sent())
         self.export_has_empty_plan()
 
-        self.assertIn("http.events.version", self.highwater("pipeline", "plan", self.file))
-        self.assertIn("needs consent", self.apply())
+        self.apply("--yes")
         self.assertNotIn("http.events.version", self.server.rest("GET", "/connectors/shop-hook/config"))
+        self.write({"hook": hook | {"settings": {"http.events.version": "2"}}})
+        self.assertIn("Stop sending", self.highwater("pipeline", "plan", self.file))
         self.apply("--yes")
         wait_until("the warning ends", lambda: "http.events.version" not in self.server.run(["status"]).stdout)
         self.sql("UPDATE orders SET note = 'open'")

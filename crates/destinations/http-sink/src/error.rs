@@ -112,8 +112,7 @@ pub(crate) fn bad_record(record: &LogRecord, why: &str) -> ConnectorError {
 pub(crate) fn updates_rewritten() -> CodedWarning {
     let text = format!(
         "an update that moves a row into or out of `where` is sent as an insert or a delete; to get it \
-         as an update, run highwater pipeline apply --yes on a file without {EVENTS_VERSION}, or set \
-         {EVENTS_VERSION}=2"
+         as an update, set {EVENTS_VERSION}=2"
     );
     CodedWarning::general(UPDATES_REWRITTEN, text)
 }

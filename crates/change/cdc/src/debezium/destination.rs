@@ -231,8 +231,7 @@ pub fn ignored_settings(source: &Settings, sink: &Settings) -> Vec<String> {
     for (key, value) in translation.missing_in(sink) {
         if is_inherited(&key) {
             warnings.push(format!(
-                "the source's {key} has no effect on this destination; set it there, or apply \
-                 the pipeline's file"
+                "the source's {key} has no effect on this destination; set it there"
             ));
         } else if key.starts_with("kafka.schema.registry.") {
             equivalents.push(key);

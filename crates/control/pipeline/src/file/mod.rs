@@ -135,8 +135,6 @@ pub struct PipelineSpec {
     pub(crate) is_edit: bool,
     /// Whether a server applies it by itself, as after a restart.
     pub(crate) is_unattended: bool,
-    /// Whether stored destinations keep the form of their records, because nobody has consented to another.
-    pub(crate) keeps_event_forms: bool,
     /// Whether a new webhook gets a test request before its start.
     pub(crate) tests_webhooks: bool,
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use highwater_api::lifecycle::{FileRequest, PipelinePlan, PlanState};
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::server::{Server, url_flag};
-use highwater_pipeline_traits::text::{safe, shell_word};
+use highwater_pipeline_traits::text::shell_word;
 
 use super::apply::{plan_spec, preview_spec};
 use super::hiding::dropped_masks::keep_dropped_masks;
@@ -18,7 +18,6 @@ use crate::file::PipelineSpec;
 use crate::model::pipeline::ObservedPipelines;
 use crate::model::record::{Record, UnappliedFile, pipelines_of_file};
 use crate::model::{Context, UNCONFIRMED};
-use crate::plan::events::sole_form_changes;
 use crate::plan::exclusions::dropped::DroppedNames;
 use crate::plan::identity::FileIdentity;
 use crate::plan::moved_source::after_cutover;
@@ -69,7 +68,7 @@ pub async fn apply(context: Context<'_>, request: &FileRequest) -> Result<Pipeli
     let reservation = reserve_within(spec.name(), timeout).await?;
     let api = reservation.interruptible(context.api);
     let context = Context { api: &api, ..context };
-    let result = Box::pin(apply_or_keep_event_forms(context, request, &spec)).await;
+    let result = Box::pin(in_place::apply(context, request, &spec)).await;
 
     let reported = match &result {
         Ok(plan) if plan.state != PlanState::Planned => {
@@ -91,34 +90,6 @@ pub async fn apply(context: Context<'_>, request: &FileRequest) -> Result<Pipeli
             .kept("the stored pipeline, apart from the new exclusions, which apply as written")),
         result => result,
     }
-}
-
-/// Applies a file. If only the new form of a stored destination's records lacks consent, the destination keeps
-/// its form and the rest is applied, because the same command needed no consent in release 0.5.0 (rule U8).
-async fn apply_or_keep_event_forms(
-    context: Context<'_>,
-    request: &FileRequest,
-    spec: &PipelineSpec,
-) -> Result<PipelinePlan> {
-    let whole = Box::pin(in_place::apply(context, request, spec)).await?;
-    let Some(warnings) = sole_form_changes(&whole) else { return Ok(whole) };
-
-    let spec = PipelineSpec { keeps_event_forms: true, ..spec.clone() };
-    let plan = Box::pin(in_place::apply(context, request, &spec)).await?;
-    // The file itself changes a form. Consent would run the whole plan, so that one is shown.
-    if plan.state == PlanState::Planned {
-        return Ok(whole);
-    }
-
-    let path = if request.path.is_empty() { "FILE" } else { request.path.as_str() };
-    for warning in warnings {
-        context.api.operator().warn(&safe(format!(
-            "{warning}: highwater pipeline apply {} --yes{}",
-            shell_word(path),
-            url_flag(context.api)
-        )));
-    }
-    Ok(plan)
 }
 
 fn spec_of(request: &FileRequest) -> Result<PipelineSpec> {

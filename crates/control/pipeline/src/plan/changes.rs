@@ -364,7 +364,7 @@ impl<'a> StoredComparison<'a, '_> {
             _ => {}
         }
         if *kind == Kind::Webhook {
-            events::complete(self.wanted.spec, &mut result.change);
+            events::complete(&mut result.change);
         }
         result.deletes_collection = self.complete_deletes(part, &mut result.change);
         Ok(result)

@@ -3,7 +3,8 @@
 //!
 //! An equivalent is a setting of the destination that has the effect of one of Debezium's, such as a format for a
 //! converter. It is stored with the destination, although the file does not have it. A stored destination may lack
-//! one, and so have ignored Debezium's setting. Adding it changes the records, which needs consent.
+//! one, and so have ignored Debezium's setting. It continues to do so, because adding the equivalent would
+//! change the records.
 
 use highwater_api::lifecycle::{Effect, PlanStep};
 use highwater_cdc::debezium::destination::{
@@ -21,7 +22,6 @@ use crate::file::PipelineSpec;
 pub(super) const KAFKA_SCHEME: &str = "kafka:";
 
 const TRANSFORMS: &str = "transforms";
-const CLEANUP_POLICY: &str = "kafka.topic.config.cleanup.policy";
 
 /// The settings that belong in a Kafka destination. A pipeline's source writes a trail, a topic
 /// whose records have one fixed form. The listed values match that form, so a source may have them.
@@ -140,18 +140,14 @@ pub(super) fn complete(
         ));
     }
 
-    // Only somebody who applies a file can consent to a setting that was ignored so far.
-    let can_ask = !spec.is_edit && !spec.is_unattended && !spec.keeps_event_forms;
-    translate(source, &part.keys, can_ask, change);
+    translate(source, &part.keys, change);
     Ok(())
 }
 
 /// Replaces the earlier equivalents in `change.after` with the present ones. The `written` settings
-/// are the file's own, and stay. An equivalent that the stored destination has ignored is added
-/// only if the plan `can_ask` for consent.
-fn translate(source: &Change, written: &Settings, can_ask: bool, change: &mut Change) {
+/// are the file's own, and stay. An equivalent that the stored destination has ignored is not added.
+fn translate(source: &Change, written: &Settings, change: &mut Change) {
     let Change { before, after } = change;
-    // The equivalents that the stored destination lacks. Adding one changes its records, which needs consent.
     let mut ignored = Settings::new();
     if let Some((source_before, before)) = source.before.as_ref().zip(before.as_ref()) {
         let earlier = Translation::of(source_before, before);
@@ -166,26 +162,10 @@ fn translate(source: &Change, written: &Settings, can_ask: bool, change: &mut Ch
     }
 
     for (key, value) in Translation::of(&source.after, after).missing_in(after) {
-        let was_ignored = ignored.get(&key) == Some(&value);
-        // A compacted copy would reject this setting, and with it an unchanged file.
-        let is_rejected = key == TOMBSTONES && is_compacted_copy(after);
-        if !was_ignored || (can_ask && !is_rejected) {
+        if ignored.get(&key) != Some(&value) {
             after.entry(key).or_insert(value);
         }
     }
-}
-
-/// Returns true if the destination keeps the latest row of each key in compacted topics. That is
-/// the default of every `kafka.mode` but `events`.
-fn is_compacted_copy(config: &Settings) -> bool {
-    let policy = setting(config, CLEANUP_POLICY);
-    !setting(config, "kafka.mode").eq_ignore_ascii_case("events")
-        && (policy.is_empty() || policy.contains("compact"))
-}
-
-/// Returns true for a step of [`consent_step`].
-pub(super) fn changes_records(step: &PlanStep) -> bool {
-    !step.names.is_empty() && step.names.iter().all(|name| RECORD_KEYS.contains(&name.as_str()))
 }
 
 /// Returns the step that changes the records of a stored destination, and so needs consent. A new
@@ -218,30 +198,21 @@ pub(super) fn consent_step(
 mod tests {
     use super::*;
 
-    fn translated(source: [&Settings; 2], stored: &Settings, can_ask: bool) -> Settings {
+    fn translated(source: [&Settings; 2], stored: &Settings) -> Settings {
         let source = Change { before: Some(source[0].clone()), after: source[1].clone() };
         let mut change = Change { before: Some(stored.clone()), after: stored.clone() };
-        translate(&source, &Settings::new(), can_ask, &mut change);
+        translate(&source, &Settings::new(), &mut change);
         change.after
     }
 
     #[test]
-    fn an_ignored_setting_waits_for_consent_and_a_removed_one_ends() {
+    fn an_ignored_setting_stays_ignored_and_a_removed_one_ends() {
         let plain = Settings::new();
         let without = Settings::from([(TOMBSTONES.to_owned(), "false".to_owned())]);
 
-        let log = Settings::from([(CLEANUP_POLICY.to_owned(), "delete".to_owned())]);
-        assert_eq!(translated([&without, &without], &log, false), log);
-        assert!(translated([&without, &without], &log, true).contains_key(TOMBSTONES));
-        assert_eq!(translated([&without, &without], &without, true), without);
-        assert_eq!(translated([&plain, &without], &plain, false), without);
-        assert_eq!(translated([&without, &plain], &without, false), plain);
-    }
-
-    #[test]
-    fn a_stored_compacted_copy_keeps_its_tombstones() {
-        let plain = Settings::new();
-        let without = Settings::from([(TOMBSTONES.to_owned(), "false".to_owned())]);
-        assert_eq!(translated([&without, &without], &plain, true), plain);
+        assert_eq!(translated([&without, &without], &plain), plain);
+        assert_eq!(translated([&without, &without], &without), without);
+        assert_eq!(translated([&plain, &without], &plain), without);
+        assert_eq!(translated([&without, &plain], &without), plain);
     }
 }

@@ -3,21 +3,21 @@
 //!
 //! An update crosses a `where` if the row matches only before or only after it. Version 1 of the
 //! events, the default of a stored webhook, rewrites it as a delete or an insert. Version 2 keeps
-//! it an update. A new webhook gets version 2, and a stored one changes to it only with consent.
+//! it an update. A new webhook gets version 2, and a stored one keeps its version until its file
+//! names another.
 //!
 //! A polled source sees only the present version of each row. It cannot tell whether a row matched
 //! before, so a destination gets the key of each changed row that fails its `where`.
 
-use highwater_api::lifecycle::{Effect, PipelinePlan, PlanState, PlanStep};
+use highwater_api::lifecycle::{Effect, PlanStep};
 use highwater_cdc::rules::events::{BEGIN, WHEN, outbox};
 use highwater_pipeline_traits::kind::{Settings, setting};
 
 use super::changes::{Change, DestinationChange};
-use super::debezium::{KAFKA_SCHEME, changes_records};
+use super::debezium::KAFKA_SCHEME;
 use super::effects::step;
 use super::shape::effects::ShapeDifference;
 use super::shape::settings::stored_shape;
-use crate::file::PipelineSpec;
 use crate::model::listed;
 use crate::model::pipeline::Kind;
 use crate::webhook::WEBHOOK_MODE;
@@ -103,7 +103,7 @@ pub(crate) fn of_new_webhook(config: &Settings) -> Settings {
 }
 
 /// Completes the settings of a new or stored webhook.
-pub(crate) fn complete(spec: &PipelineSpec, Change { before, after }: &mut Change) {
+pub(crate) fn complete(Change { before, after }: &mut Change) {
     let Some(before) = before else {
         let added = of_new_webhook(after);
         after.extend(added);
@@ -114,18 +114,21 @@ pub(crate) fn complete(spec: &PipelineSpec, Change { before, after }: &mut Chang
         after.remove(SENDS_SNAPSHOT);
     }
 
-    // Only somebody who applies a file can consent to another form of the receiver's events.
-    // `keeps_event_forms` plans the same file without that change, because consent is missing.
-    let can_ask = !spec.is_edit && !spec.is_unattended && !spec.keeps_event_forms;
-    // A webhook that has not rewritten any update so far loses nothing, and needs no consent.
-    let may_switch = can_ask || !rewrites_updates(before);
-    if after.contains_key(VERSION) {
-        // An export spells out the default, which must not restart the webhook.
-        if rewrites_updates(before) && rewrites_updates(after) && !before.contains_key(VERSION) {
-            after.retain(|key, value| key != VERSION || value != REWRITES_UPDATES);
+    if !rewrites_updates(after) {
+        return;
+    }
+
+    // A webhook that has not rewritten any update so far loses nothing with version 2.
+    let version = if rewrites_updates(before) { REWRITES_UPDATES } else { KEEPS_UPDATES };
+    after.entry(VERSION.to_owned()).or_insert_with(|| version.to_owned());
+
+    // A default is stored together with another change, because alone it would only restart the webhook.
+    if rewrites_updates(before) && !before.contains_key(VERSION) {
+        let mut implicit = after.clone();
+        implicit.remove(VERSION);
+        if implicit == *before {
+            *after = implicit;
         }
-    } else if rewrites_updates(after) && may_switch {
-        after.insert(VERSION.to_owned(), KEEPS_UPDATES.to_owned());
     }
 }
 
@@ -165,35 +168,6 @@ pub(crate) fn steps(
     steps
 }
 
-/// Returns `Some` if only changes of the records' form wait for consent, so that the rest of the
-/// plan can be applied without them. The result has a warning for each change that is left out.
-pub(crate) fn sole_form_changes(plan: &PipelinePlan) -> Option<Vec<String>> {
-    if plan.state != PlanState::Planned {
-        return None;
-    }
-
-    // A single step about anything else makes the result `None`.
-    plan.steps.iter().filter(|step| step.effect.needs_consent()).map(kept_form_warning).collect()
-}
-
-/// Returns the warning for leaving out `step`, or `None` unless it only changes the records' form.
-fn kept_form_warning(step: &PlanStep) -> Option<String> {
-    let part = &step.part;
-    if step.names == [VERSION] {
-        return Some(format!(
-            "an update that enters or leaves a where still reaches {part} as an insert or a delete. \
-             Sending it as an update needs consent"
-        ));
-    }
-
-    changes_records(step).then(|| {
-        format!(
-            "{part} keeps the present form of its records. A change of {} needs consent",
-            step.names.join(", ")
-        )
-    })
-}
-
 /// Adjusts `rest`, the `settings` of an exported webhook, so that applying the file gives the `stored` ones.
 pub(crate) fn export(stored: &Settings, rest: &mut Settings) {
     if !is_events(stored) {
@@ -225,41 +199,42 @@ mod tests {
         settings.map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
     }
 
-    fn completed(spec: &PipelineSpec, before: Option<&Settings>, after: &Settings) -> Settings {
+    fn completed(before: Option<&Settings>, after: &Settings) -> Settings {
         let mut change = Change { before: before.cloned(), after: after.clone() };
-        complete(spec, &mut change);
+        complete(&mut change);
         change.after
     }
 
     #[test]
-    fn only_an_attended_apply_changes_the_form_of_a_stored_webhook() {
-        let applied = PipelineSpec::default();
-        let edit = PipelineSpec { is_edit: true, ..PipelineSpec::default() };
-        let unattended = PipelineSpec { is_unattended: true, ..PipelineSpec::default() };
-        let unconfirmed = PipelineSpec { keeps_event_forms: true, ..PipelineSpec::default() };
-        let plain = webhook(&[]);
-        let released = webhook(&[FILTER]);
-        let current = webhook(&[FILTER, (VERSION, KEEPS_UPDATES)]);
+    fn a_stored_webhook_keeps_its_form_until_its_file_names_another() {
+        let implicit = webhook(&[FILTER]);
+        let first = webhook(&[FILTER, (VERSION, REWRITES_UPDATES)]);
+        let second = webhook(&[FILTER, (VERSION, KEEPS_UPDATES)]);
 
-        assert_eq!(completed(&applied, Some(&released), &released), current);
-        assert_eq!(completed(&edit, Some(&released), &released), released);
-        assert_eq!(completed(&unattended, Some(&released), &released), released);
-        assert_eq!(completed(&unconfirmed, Some(&released), &released), released);
-        assert_eq!(completed(&unattended, Some(&plain), &released), current);
-        assert_eq!(completed(&unattended, None, &released), current);
-        assert_eq!(completed(&applied, Some(&plain), &plain), plain);
+        for stored in [&implicit, &first, &second] {
+            assert_eq!(completed(Some(stored), &implicit), *stored);
+            assert_eq!(completed(Some(stored), &second), second);
 
-        let mut exported = released.clone();
-        export(&released, &mut exported);
-        assert_eq!(completed(&applied, Some(&released), &exported), released);
+            let mut exported = stored.clone();
+            export(stored, &mut exported);
+            assert_eq!(completed(Some(stored), &exported), *stored);
+        }
     }
 
     #[test]
-    fn only_a_change_of_form_can_be_left_out() {
-        for (name, can_wait) in [(VERSION, true), ("tombstones.on.delete", true), (WHEN, false)] {
-            let held = step(Effect::Stop, "bus", vec![name.to_owned()], String::new());
-            assert_eq!(kept_form_warning(&held).is_some(), can_wait, "{name}");
-        }
+    fn the_first_version_is_stored_with_the_next_change() {
+        let other = ("http.timeout.ms", "1");
+        let changed = completed(Some(&webhook(&[FILTER])), &webhook(&[FILTER, other]));
+        assert_eq!(changed, webhook(&[FILTER, other, (VERSION, REWRITES_UPDATES)]));
+    }
+
+    #[test]
+    fn a_first_condition_gets_the_second_version() {
+        let plain = webhook(&[]);
+        let second = webhook(&[FILTER, (VERSION, KEEPS_UPDATES)]);
+        assert_eq!(completed(None, &webhook(&[FILTER])), second);
+        assert_eq!(completed(Some(&plain), &webhook(&[FILTER])), second);
+        assert_eq!(completed(Some(&plain), &plain), plain);
     }
 
     #[test]
@@ -276,9 +251,8 @@ mod tests {
 
     #[test]
     fn only_a_new_webhook_gets_the_current_rows() {
-        let spec = PipelineSpec::default();
         let wanted = webhook(&[(BEGIN, "snapshot")]);
-        assert!(completed(&spec, None, &wanted).contains_key(SENDS_SNAPSHOT));
-        assert!(!completed(&spec, Some(&wanted), &wanted).contains_key(SENDS_SNAPSHOT));
+        assert!(completed(None, &wanted).contains_key(SENDS_SNAPSHOT));
+        assert!(!completed(Some(&wanted), &wanted).contains_key(SENDS_SNAPSHOT));
     }
 }
