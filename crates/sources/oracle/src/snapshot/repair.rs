@@ -24,7 +24,7 @@ pub(crate) fn of_signal(value: &[u8]) -> Option<Repair> {
     serde_json::from_slice(value).ok().map(|Signal::Repair { repair }| repair)
 }
 
-/// Returns the entry under which a repair waits. An earlier release runs it for all consumers.
+/// Returns the entry under which a repair waits.
 pub(crate) fn queued(repair: &Repair) -> Result<QueuedSnapshot, Refusal> {
     let prefix = match repair.condition.as_deref() {
         None if repair.removals.is_empty() => WITH_MARKS,

@@ -51,8 +51,7 @@ impl Trail {
         }
     }
 
-    /// Returns false if the blocks or the position of the base table are missing. An earlier
-    /// release removes both, so this happens after a downgrade.
+    /// Returns false if the blocks or the position of the base table are missing.
     fn is_intact(&self, table: &QualifiedName, tracking: &Tracking) -> bool {
         self.family_position(&tracking.base).is_some() && self.ids(table).len() == tracking.rows
     }
