@@ -211,14 +211,7 @@ impl TopicState {
 
     fn parse(json: &[u8]) -> serde_json::Result<Self> {
         let mut state: Self = serde_json::from_slice(json)?;
-        // Releases up to 0.5.0 store only the offsets of a running snapshot, and its lasting defect.
-        if state.snapshot_from.is_some() && !state.copy.is_reading() {
-            let defect = state.copy.defect();
-            state.apply(CopyEvent::SnapshotBegan);
-            if let Some(defect) = defect {
-                state.apply(CopyEvent::Damaged(defect));
-            }
-        }
+        state.upgrade();
         Ok(state)
     }
 

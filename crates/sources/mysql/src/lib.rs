@@ -47,6 +47,7 @@ mod snapshot;
 mod source;
 mod startup;
 mod tracking;
+mod upgrade;
 
 pub use connector::MySqlConnector;
 pub use error::code;

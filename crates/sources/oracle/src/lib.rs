@@ -43,6 +43,7 @@ pub mod statement;
 mod task;
 pub mod transaction;
 pub mod translation;
+mod upgrade;
 
 pub use connector::OracleConnector;
 pub use engine::output as outlet;

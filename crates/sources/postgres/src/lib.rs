@@ -62,6 +62,7 @@ mod snapshot;
 mod startup;
 mod task;
 mod tracking;
+mod upgrade;
 
 pub use client::byte_reader::DecodeError;
 pub use connector::PostgresConnector;

@@ -36,6 +36,7 @@ mod status;
 mod store;
 #[cfg(test)]
 mod tests;
+mod upgrade;
 mod value;
 mod writer;
 

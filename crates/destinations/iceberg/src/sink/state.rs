@@ -41,10 +41,7 @@ impl StateTable {
             }
         };
         let mut ledger = Ledger::read(&table)?.unwrap_or_default();
-        // Releases up to 0.5.0 do not store the offset of a stop.
-        if !ledger.stopped_tables.is_empty() {
-            ledger.stopped_at.get_or_insert(ledger.next_offset.unwrap_or(0));
-        }
+        ledger.upgrade();
 
         if let Some(lookup) = &settings.cluster {
             let own = lookup().map_err(interrupted)?;

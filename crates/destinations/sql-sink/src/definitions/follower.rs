@@ -21,7 +21,7 @@ use super::reconcile::{ReconcileScope, needs_loosening, reconcile};
 use super::runner::DdlRunner;
 use super::store::{CreationStore, ManagedTable};
 use super::text::mentions;
-use super::{CopyLevel, Reason, partitions, read_only, shared_engine};
+use super::{CopyLevel, Reason, partitions, read_only, shared_engine, upgrade};
 use crate::error::{Result, SinkError, code, retry, stop};
 use crate::shared::evolve::TableMapping;
 use crate::shared::record::{SOURCE_PARTITION, Shape, TableName, source_table};
@@ -589,7 +589,7 @@ impl Follower {
 
         self.applied = None;
         let mut session = read_only(&settings.current_address().await, "target").await?;
-        Box::pin(review_once(runner, &mut session)).await?;
+        Box::pin(upgrade::review_once(runner, &mut session)).await?;
         let is_settled = occasion == CheckOccasion::Periodic;
         partitions::extend_prepared(runner, &mut session, &source, &prepared, is_settled).await?;
         let outcome = reconcile(runner, &mut session, &source, &mut managed, scope).await?;
@@ -606,18 +606,6 @@ impl Follower {
         }
         Ok(())
     }
-}
-
-/// Gives the definitions of an earlier release their fingerprints, while they still equal the source's.
-async fn review_once(runner: &mut DdlRunner<'_>, target: &mut ReadOnlySession) -> Result<()> {
-    let settings = runner.settings;
-    if shared_engine(settings).is_some()
-        && runner.store().needs_first_review().await?
-        && let Some(address) = &settings.current_source().await
-    {
-        runner.store().review(&mut read_only(address, "source").await?, target).await?;
-    }
-    Ok(())
 }
 
 /// Returns true if the target gets the foreign keys of a source of another engine.

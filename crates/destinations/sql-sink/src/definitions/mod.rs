@@ -17,6 +17,7 @@
 //! - `obstacles` finds what to remove when the target rejects a record or a migration.
 //! - `partitions` follows those of a PostgreSQL table, and `labels` the removals from an enum.
 //! - `differences` compares every kind of object, and follows drops and replacements.
+//! - `upgrade` converts what earlier releases have recorded.
 
 mod behaviour;
 mod changes;
@@ -43,6 +44,7 @@ mod script;
 pub(crate) mod shaped;
 mod store;
 mod text;
+mod upgrade;
 mod wanted;
 
 use std::time::Duration;

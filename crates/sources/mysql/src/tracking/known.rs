@@ -74,18 +74,6 @@ impl Known {
         self.definition().filter(|definition| !definition.is_untraced)
     }
 
-    /// Upgrades a definition stored by release 0.2.0 by assigning table and column ids. Returns
-    /// `None` if no upgrade is needed.
-    pub(crate) fn identified(&self, prior: &Definition, origin: &str) -> Option<Self> {
-        let definition = match self {
-            Self::Exact(definition) if definition.id.is_none() => definition.clone(),
-            Self::Later(definition) if definition.id.is_none() => untraced(definition.clone()),
-            Self::Unknown => untraced(prior.clone()),
-            _ => return None,
-        };
-        Some(Self::of(definition.adopt(prior, origin)))
-    }
-
     /// Determines a table's definition at a position in the binary log.
     ///
     /// `predicted` is the definition derived from the logged DDL, if any. It is checked against the
@@ -173,7 +161,7 @@ fn is_equivalent(old: &Definition, new: &Definition) -> bool {
     old.decodes_like(new) && old.invalidated_by(new, &Alteration::default()).is_none()
 }
 
-fn untraced(definition: Definition) -> Definition {
+pub(crate) fn untraced(definition: Definition) -> Definition {
     Definition { is_untraced: true, ..definition.uncertain() }
 }
 

@@ -102,7 +102,7 @@ impl Tracker {
                 cx.jobs.remove(&name);
             } else if let Some(known) = known {
                 // The column rules may have changed, and state from release 0.2.0 has no ids.
-                let known = known.identified(&prior, &origin).unwrap_or_else(|| known.clone());
+                let known = known.upgraded(&prior, &origin).unwrap_or_else(|| known.clone());
                 cx.output.restore_topic(&name);
                 self.store(cx, &name, Some(known));
             }

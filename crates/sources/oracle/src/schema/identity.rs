@@ -103,6 +103,13 @@ pub(crate) struct ColumnIdentity {
     hidden_as: Vec<FormerName>,
 }
 
+impl ColumnIdentity {
+    /// Returns the identity of a column without former names.
+    pub(crate) const fn new(id: String) -> Self {
+        Self { id, hidden_as: Vec::new() }
+    }
+}
+
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub(super) struct FormerName {
     pdb: Option<String>,
@@ -141,17 +148,6 @@ impl LayoutVersion {
         std::iter::once(RuleName { table: self.table.clone(), column }).chain(former)
     }
 
-    /// Assigns ids to a version that release 0.2.0 stored without them. The ids are derived only
-    /// from the names of the table and its columns.
-    pub(crate) fn adopt_ids(&mut self) {
-        if self.identity.table.is_none() {
-            let own = |name: &String| ColumnIdentity { id: new_id(&[name]), hidden_as: Vec::new() };
-            let names = self.columns.iter().map(|column| &column.name);
-            self.identity.columns = names.map(|name| (name.clone(), own(name))).collect();
-            self.identity.table = Some(new_id(&[&self.table.described()]));
-        }
-    }
-
     /// Assigns the table and column ids of a new version. `edit` describes how the DDL statement
     /// that created the version changes the columns.
     pub(crate) fn identify(
@@ -161,8 +157,7 @@ impl LayoutVersion {
         hides: &IsExcluded,
     ) {
         let origin = self.origin();
-        let own =
-            |name: &String| ColumnIdentity { id: new_id(&[&origin, name]), hidden_as: Vec::new() };
+        let own = |name: &String| ColumnIdentity::new(new_id(&[&origin, name]));
         let names = self.columns.iter().map(|column| &column.name);
         self.identity = Identity {
             table: Some(new_id(&[&origin])),

@@ -13,7 +13,7 @@ pub mod ddl_class;
 pub mod ddl_objects;
 pub mod ddl_words;
 mod declared_type;
-mod identity;
+pub(crate) mod identity;
 mod interim;
 pub mod key;
 mod object_history;

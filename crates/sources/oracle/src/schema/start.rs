@@ -72,7 +72,7 @@ impl Layouts {
                 self.restore_sighting(version);
                 continue;
             }
-            version.adopt_ids();
+            version.upgrade();
             self.objects.restore(&version);
             let is_useful =
                 version.began_by(resume) || self.rules.allow(&version.table, &version.key);

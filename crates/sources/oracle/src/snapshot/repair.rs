@@ -24,6 +24,12 @@ pub(crate) fn of_signal(value: &[u8]) -> Option<Repair> {
     serde_json::from_slice(value).ok().map(|Signal::Repair { repair }| repair)
 }
 
+/// Returns the key of a repair's stored reason. `request` names the sink, so that no read of the
+/// table for other consumers gets the repair's consent to remove rows.
+pub(crate) fn repair_key(request: &str, table: &str) -> String {
+    format!("{request}/{table}")
+}
+
 /// Returns the entry under which a repair waits.
 pub(crate) fn queued(repair: &Repair) -> Result<QueuedSnapshot, Refusal> {
     let prefix = match repair.condition.as_deref() {

@@ -23,8 +23,9 @@ use crate::offset::lsn::Lsn;
 use crate::schema::identity::{dropped_ids, root_of};
 use crate::schema::table_schema::{TableDefinition, TableFacts};
 use crate::tracking::Notice;
-use crate::tracking::checked::{CheckedColumns, assign_legacy_ids};
+use crate::tracking::checked::CheckedColumns;
 use crate::tracking::state::TableState;
+use crate::upgrade;
 
 /// The order in which consumers receive the schema changes that one catalog check found.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -216,7 +217,7 @@ impl Delivery {
             let mut origins: Vec<ColumnName> = before.columns.iter().map(origin).collect();
             let mut identity = before.identity.clone();
             if identity.id.is_none() {
-                let unproven = assign_legacy_ids(&mut origins, oid, &state, inventory, at);
+                let unproven = upgrade::assign_column_ids(&mut origins, oid, &state, inventory, at);
                 if let Some(column) = unproven {
                     self.tracker.note_doubt(oid, None, unproven_cause(&column));
                 }

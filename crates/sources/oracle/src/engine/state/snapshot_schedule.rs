@@ -21,7 +21,9 @@ use crate::engine::EngineSettings;
 use crate::engine::signals::Outcome;
 use crate::engine::snapshot_reader::{Chunk, ChunkLayout, Snapshots};
 use crate::schema::LayoutVersion;
-use crate::snapshot::{SnapshotMode, repair};
+use crate::snapshot::SnapshotMode;
+use crate::snapshot::repair::{self, repair_key};
+use crate::upgrade;
 use crate::{
     ColumnLayout, Scn, Session, SessionError, TableLayout, TableName, TableRead, TableRows,
 };
@@ -45,7 +47,7 @@ impl SnapshotSchedule {
         settings: Arc<EngineSettings>,
         mut stored: highwater_cdc::snapshot::Progress,
     ) -> Self {
-        upgrade_repair_reasons(&mut stored);
+        upgrade::repair_reasons(&mut stored);
         let reader = Snapshots::new(settings.snapshot.clone(), stored);
         Self { settings, reader, awaited_ddl: None }
     }
@@ -332,38 +334,6 @@ impl SnapshotSchedule {
                 // Renaming a table to its own name restarts its read.
                 self.change(offset, |snapshots| snapshots.rename(&name, &name));
             }
-        }
-    }
-}
-
-/// Returns the key of a repair's stored reason. `request` names the sink, so that no read of the
-/// table for other consumers gets the repair's consent to remove rows.
-fn repair_key(request: &str, table: &str) -> String {
-    format!("{request}/{table}")
-}
-
-/// Moves each unfinished repair's reason to its `repair_key`. Earlier releases stored it under the
-/// table's name, where the next automatic read of that table would find it.
-fn upgrade_repair_reasons(progress: &mut highwater_cdc::snapshot::Progress) {
-    let mut reads = Vec::new();
-    if let Some(request) = &progress.last_baseline
-        && progress.is_baseline()
-    {
-        let unread = progress.named_tables().into_keys().filter(|it| progress.wants(it));
-        reads.extend(unread.map(|table| (request.clone(), table.to_owned())));
-    }
-    for queued in &progress.queued {
-        reads.extend(queued.tables.iter().map(|table| (queued.id.clone(), table.clone())));
-    }
-
-    let reasons = requested_reads(progress);
-    for (request, table) in reads {
-        let key = repair_key(&request, &table);
-        if repair::of_request(&request).is_some_and(|it| it.condition.is_none())
-            && !reasons.contains_key(&key)
-            && let Some(reason) = reasons.remove(&table)
-        {
-            reasons.insert(key, reason);
         }
     }
 }
