@@ -7,7 +7,7 @@ use std::time::Duration;
 use highwater_api::health::KafkaAddress;
 use highwater_kafka_client::{
     Admin, Bootstrap, ErrorCode, KafkaError, OffsetSpec, PartitionDescription, Reader,
-    ReaderSettings, Security,
+    ReaderSettings, Sasl, Security,
 };
 
 use crate::error::{CommandError, Exit};
@@ -187,12 +187,13 @@ pub fn bootstrap(
 pub fn described(bootstrap: &Bootstrap) -> String {
     let security = &bootstrap.security;
     let over = if security.tls.is_some() { ", over TLS" } else { "" };
-    let user = security.sasl.as_ref().map_or_else(String::new, |sasl| {
-        if sasl.token_login().is_some() {
-            return ", with OAUTHBEARER".to_owned();
+    let user = match &security.sasl {
+        None => String::new(),
+        Some(Sasl::Token(_)) => ", with OAUTHBEARER".to_owned(),
+        Some(Sasl::Password(login)) => {
+            format!(", as user {} with {}", login.username, login.mechanism.name())
         }
-        format!(", as user {} with {}", sasl.username, sasl.mechanism.name())
-    });
+    };
     format!("Kafka at {bootstrap}{over}{user}")
 }
 

@@ -9,7 +9,7 @@ use highwater_access::Access;
 use highwater_broker::{
     AutoCreate, Broker, BrokerConfig, BrokerError, Coordinator, Endpoint, Reach,
 };
-use highwater_kafka_client::{Bootstrap, Mechanism, Password, Sasl, Security};
+use highwater_kafka_client::{Bootstrap, Mechanism, Password, PasswordLogin, Sasl, Security};
 use highwater_pipeline_traits::error::{CommandError, Exit, blocking};
 use highwater_storage::{Log, LogConfig, LogError, RealFileSystem};
 
@@ -88,11 +88,11 @@ impl EmbeddedLog {
         let private = Broker::start(config, log.clone(), coordinator.clone())
             .await
             .map_err(|error| broker_failure("the private listener", &error))?;
-        let private_login = Security::sasl(Sasl {
+        let private_login = Security::sasl(Sasl::Password(PasswordLogin {
             mechanism: Mechanism::ScramSha256,
             username: private_login.name().to_owned(),
             password: Password::from(private_login.secret()),
-        });
+        }));
         Ok(Self { log, listener_security, coordinator, broker, private, private_login })
     }
 

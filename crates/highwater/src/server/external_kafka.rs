@@ -59,18 +59,18 @@ pub(crate) async fn examine(bootstrap: &Bootstrap) -> Option<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use highwater_kafka_client::{Mechanism, Password, Sasl, Security, Tls};
+    use highwater_kafka_client::{Mechanism, Password, PasswordLogin, Sasl, Security, Tls};
 
     use super::*;
 
     #[test]
     fn cluster_description_omits_the_password() {
-        let sasl = Sasl {
+        let login = PasswordLogin {
             mechanism: Mechanism::ScramSha512,
             username: "app".to_owned(),
             password: Password::from("s3cret"),
         };
-        let security = Security { tls: Some(Tls::default()), sasl: Some(sasl) };
+        let security = Security { tls: Some(Tls::default()), sasl: Some(Sasl::Password(login)) };
         let described = cluster::described(&Bootstrap::new("a:1,b:1").with(security));
         assert_eq!(described, "Kafka at a:1,b:1, over TLS, as user app with SCRAM-SHA-512");
     }

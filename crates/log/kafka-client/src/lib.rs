@@ -75,5 +75,7 @@ pub use reader::{
     EpochEnd, Fetched, ListedOffset, OffsetSpec, ReadRecord, Reader, ReaderSettings, Watermarks,
 };
 pub use security::oauth::TokenLogin;
-pub use security::{Bootstrap, Mechanism, Password, Pem, PemPlace, Sasl, Security, Tls};
+pub use security::{
+    Bootstrap, Mechanism, Password, PasswordLogin, Pem, PemPlace, Sasl, Security, Tls,
+};
 pub use topic_name::{TOPIC_NAME_RULE, is_topic_name};

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use crate::security::iam::REGION as AWS_REGION;
 use crate::security::oauth::MECHANISM as OAUTHBEARER;
 use crate::security::{Pem, PemPlace, Tls, jaas};
-use crate::{Mechanism, Password, Sasl, Security};
+use crate::{Mechanism, Password, PasswordLogin, Sasl, Security};
 use highwater_config::{files, nearest};
 
 /// Maximum size of a client properties file, in bytes.
@@ -253,7 +253,7 @@ impl Settings {
         if username.contains('\0') {
             self.add_problem("the SASL user name contains a NUL character");
         }
-        Some(Sasl { mechanism, username, password })
+        Some(Sasl::Password(PasswordLogin { mechanism, username, password }))
     }
 
     /// Returns the credentials from librdkafka's `sasl.username` and `sasl.password`.
@@ -425,7 +425,7 @@ mod tests {
              ssl.truststore.type=PEM\nssl.truststore.location=/ca.pem\n"
         );
         let java = Security::parse(&java).unwrap();
-        let sasl = java.sasl.clone().unwrap();
+        let Some(Sasl::Password(sasl)) = &java.sasl else { panic!("no password") };
         assert_eq!((sasl.mechanism, sasl.username.as_str()), (Mechanism::ScramSha512, "app"));
         let librdkafka = "security.protocol=sasl_ssl\nsasl.mechanisms=SCRAM-SHA-512\n\
                           sasl.username=app\nsasl.password=s3cret\nssl.ca.location=/ca.pem";

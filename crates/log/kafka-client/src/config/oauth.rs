@@ -46,7 +46,7 @@ impl Settings {
     pub(super) fn token_login(&self) -> Result<Sasl, String> {
         if let Some(iam) = self.iam_login()? {
             let login = TokenLogin { source: TokenSource::Iam(iam), extensions: BTreeMap::new() };
-            return login.to_sasl().map_err(|error| error.to_string());
+            return Ok(Sasl::Token(Box::new(login)));
         }
 
         self.check_token_method()?;
@@ -65,7 +65,7 @@ impl Settings {
         };
 
         let login = TokenLogin { source, extensions: self.extensions(&options)? };
-        login.to_sasl().map_err(|error| error.to_string())
+        Ok(Sasl::Token(Box::new(login)))
     }
 
     /// Rejects settings that ask for another way to get tokens.

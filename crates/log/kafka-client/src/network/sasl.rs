@@ -13,7 +13,7 @@ use super::connection::{CallError, Connection};
 use super::tokens;
 use crate::error::sanitize_message;
 use crate::security::oauth::{self, TokenLogin, TokenSource};
-use crate::security::{Mechanism, Sasl, scram};
+use crate::security::{Mechanism, PasswordLogin, Sasl, scram};
 
 /// Length of the random SCRAM nonce in bytes.
 const NONCE: usize = 24;
@@ -24,14 +24,15 @@ pub(super) async fn log_in(
     connection: &Connection,
     sasl: &Sasl,
 ) -> Result<Option<Duration>, CallError> {
-    let final_response = if let Some(login) = sasl.token_login() {
-        send_token(connection, &login).await?
-    } else {
-        select_mechanism(connection, sasl.mechanism.name()).await?;
-        match sasl.mechanism {
-            Mechanism::Plain => authenticate_plain(connection, sasl).await?,
-            Mechanism::ScramSha256 | Mechanism::ScramSha512 => {
-                authenticate_scram(connection, sasl).await?
+    let final_response = match sasl {
+        Sasl::Token(login) => send_token(connection, login).await?,
+        Sasl::Password(login) => {
+            select_mechanism(connection, login.mechanism.name()).await?;
+            match login.mechanism {
+                Mechanism::Plain => authenticate_plain(connection, login).await?,
+                Mechanism::ScramSha256 | Mechanism::ScramSha512 => {
+                    authenticate_scram(connection, login).await?
+                }
             }
         }
     };
@@ -87,30 +88,30 @@ async fn send_token(
 /// Authenticates with PLAIN, which sends the password itself (RFC 4616).
 async fn authenticate_plain(
     connection: &Connection,
-    sasl: &Sasl,
+    login: &PasswordLogin,
 ) -> Result<SaslAuthenticateResponse, CallError> {
-    let message = format!("\0{}\0{}", sasl.username, sasl.password.reveal());
-    send_authenticate(connection, sasl, message.into_bytes()).await
+    let message = format!("\0{}\0{}", login.username, login.password.reveal());
+    send_authenticate(connection, login, message.into_bytes()).await
 }
 
 /// Authenticates with SCRAM, and verifies that the broker also knows the password.
 async fn authenticate_scram(
     connection: &Connection,
-    sasl: &Sasl,
+    login: &PasswordLogin,
 ) -> Result<SaslAuthenticateResponse, CallError> {
     let nonce = STANDARD_NO_PAD.encode(rand::random::<[u8; NONCE]>());
-    let (begun, client_first) = scram::begin(sasl.mechanism, &sasl.username, &nonce);
+    let (begun, client_first) = scram::begin(login.mechanism, &login.username, &nonce);
     let server_first =
-        text(send_authenticate(connection, sasl, client_first.into_bytes()).await?.auth_bytes);
-    let password = sasl.password.clone();
+        text(send_authenticate(connection, login, client_first.into_bytes()).await?.auth_bytes);
+    let password = login.password.clone();
     // Key derivation takes milliseconds or more and must not block other connections.
     let proved =
         tokio::task::spawn_blocking(move || begun.prove(password.reveal(), &server_first)).await;
     let proved = proved.map_err(|error| CallError::Lost(error.to_string()))?;
-    let (proved, proof) = proved.map_err(|error| refused(connection, sasl, &error.to_string()))?;
-    let mut answer = send_authenticate(connection, sasl, proof.into_bytes()).await?;
+    let (proved, proof) = proved.map_err(|error| refused(connection, login, &error.to_string()))?;
+    let mut answer = send_authenticate(connection, login, proof.into_bytes()).await?;
     let server_final = text(std::mem::take(&mut answer.auth_bytes));
-    proved.check(&server_final).map_err(|error| refused(connection, sasl, &error.to_string()))?;
+    proved.check(&server_final).map_err(|error| refused(connection, login, &error.to_string()))?;
     Ok(answer)
 }
 
@@ -120,7 +121,7 @@ fn text(bytes: Secret) -> String {
 
 async fn send_authenticate(
     connection: &Connection,
-    sasl: &Sasl,
+    login: &PasswordLogin,
     message: Vec<u8>,
 ) -> Result<SaslAuthenticateResponse, CallError> {
     let request = SaslAuthenticateRequest { auth_bytes: Secret(Bytes::from(message)) };
@@ -131,13 +132,13 @@ async fn send_authenticate(
     let code = answer.error_code.to_string();
     Err(refused(
         connection,
-        sasl,
+        login,
         &sanitize_message(answer.error_message.as_deref().unwrap_or(&code)),
     ))
 }
 
-fn refused(connection: &Connection, sasl: &Sasl, why: &str) -> CallError {
-    let user = &sasl.username;
-    let mechanism = sasl.mechanism.name();
+fn refused(connection: &Connection, login: &PasswordLogin, why: &str) -> CallError {
+    let user = &login.username;
+    let mechanism = login.mechanism.name();
     connection.denied(&format!("user {user} was rejected with mechanism {mechanism}: {why}"))
 }

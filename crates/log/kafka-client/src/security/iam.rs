@@ -3,7 +3,6 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use highwater_net::aws::{Credentials, SettingNames};
-use serde::{Deserialize, Serialize};
 
 use super::Password;
 
@@ -22,7 +21,7 @@ pub(crate) const NAMES: SettingNames = SettingNames {
 };
 
 /// A login with URLs that AWS credentials have signed.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct IamLogin {
     pub(crate) region: String,
     pub(crate) credentials: Credentials,

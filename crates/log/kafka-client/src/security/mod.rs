@@ -9,6 +9,8 @@ pub(crate) mod scram;
 
 use std::fmt;
 
+use self::oauth::TokenLogin;
+
 pub use highwater_net::tls::{ClientTls as Tls, Password, Pem, PemPlace};
 
 /// A cluster's bootstrap addresses and security settings.
@@ -78,7 +80,26 @@ impl Security {
 
 /// A SASL mechanism and its credentials.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Sasl {
+pub enum Sasl {
+    /// PLAIN or SCRAM.
+    Password(PasswordLogin),
+    /// OAUTHBEARER.
+    Token(Box<TokenLogin>),
+}
+
+impl Sasl {
+    /// Returns the login of `sasl.mechanism=OAUTHBEARER`.
+    pub fn token_login(&self) -> Option<TokenLogin> {
+        match self {
+            Self::Password(_) => None,
+            Self::Token(login) => Some(TokenLogin::clone(login)),
+        }
+    }
+}
+
+/// A login with a user's name and password.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PasswordLogin {
     /// The mechanism used to authenticate.
     pub mechanism: Mechanism,
     /// Name of the user to authenticate as.
@@ -87,7 +108,7 @@ pub struct Sasl {
     pub password: Password,
 }
 
-/// A supported SASL mechanism.
+/// A SASL mechanism that uses a password.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mechanism {
     /// PLAIN, which sends the password itself (RFC 4616).
@@ -118,12 +139,12 @@ mod tests {
 
     #[test]
     fn a_password_is_not_printed() {
-        let sasl = Sasl {
+        let login = PasswordLogin {
             mechanism: Mechanism::Plain,
             username: "app".to_owned(),
             password: Password::from("s3cret"),
         };
-        let bootstrap = Bootstrap::new("a:1").with(Security::sasl(sasl));
+        let bootstrap = Bootstrap::new("a:1").with(Security::sasl(Sasl::Password(login)));
         let printed = format!("{bootstrap:?} {bootstrap}");
         assert!(printed.contains("hidden") && !printed.contains("s3cret"), "{printed}");
     }

@@ -5,30 +5,26 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
+use super::Password;
 use super::iam::{self, IamLogin};
-use super::{Mechanism, Password, Sasl};
 
 pub(crate) const MECHANISM: &str = "OAUTHBEARER";
-
-/// Marks a [`Sasl`] whose password holds a [`TokenLogin`]. `Sasl` and `Mechanism` are exhaustive
-/// public types, so they cannot grow. No user has this name, because SASL forbids the NUL.
-const TOKEN_USER: &str = "\0token";
 
 /// Applies if the identity provider does not say when a token expires.
 const DEFAULT_LIFETIME: Duration = Duration::from_secs(60);
 const MAX_LIFETIME: Duration = Duration::from_secs(86_400);
 
 /// A login with OAuth 2 tokens.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TokenLogin {
     pub(crate) source: TokenSource,
     /// Sent with each token, such as Confluent Cloud's `logicalCluster`.
     pub(crate) extensions: BTreeMap<String, String>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum TokenSource {
     /// A file that another program renews.
     File(PathBuf),
@@ -36,7 +32,7 @@ pub(crate) enum TokenSource {
     Iam(IamLogin),
 }
 
-#[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub(crate) struct ClientCredentials {
     pub(crate) url: String,
     pub(crate) client_id: String,
@@ -80,25 +76,10 @@ impl TokenLogin {
         }
     }
 
-    pub(crate) fn to_sasl(&self) -> serde_json::Result<Sasl> {
-        let password = Password::from(serde_json::to_string(self)?);
-        Ok(Sasl { mechanism: Mechanism::Plain, username: TOKEN_USER.to_owned(), password })
-    }
-
     pub(crate) fn first_message(&self, token: &Password) -> Vec<u8> {
         let mut fields = vec!["n,,".to_owned(), format!("auth=Bearer {}", token.reveal())];
         fields.extend(self.extensions.iter().map(|(name, value)| format!("{name}={value}")));
         format!("{}\x01\x01", fields.join("\x01")).into_bytes()
-    }
-}
-
-impl Sasl {
-    /// Returns the login of `sasl.mechanism=OAUTHBEARER`. If there is one, the fields have no meaning.
-    pub fn token_login(&self) -> Option<TokenLogin> {
-        if self.username != TOKEN_USER {
-            return None;
-        }
-        serde_json::from_str(self.password.reveal()).ok()
     }
 }
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_kafka_client::{
-    Admin, Bootstrap, KafkaError, Mechanism, NewTopic, Password, Pem, PemPlace, Reader,
-    ReaderSettings, Sasl, Security, Tls, WriterSettings, at_least_once,
+    Admin, Bootstrap, KafkaError, Mechanism, NewTopic, Password, PasswordLogin, Pem, PemPlace,
+    Reader, ReaderSettings, Sasl, Security, Tls, WriterSettings, at_least_once,
 };
 use highwater_protocol::{ApiKey, ErrorCode, SaslAuthenticateResponse, SaslHandshakeResponse};
 use highwater_testkit::Authority;
@@ -24,7 +24,8 @@ fn reader(bootstrap: Bootstrap) -> Reader {
 }
 
 fn sasl(mechanism: Mechanism, password: &str) -> Sasl {
-    Sasl { mechanism, username: "app".to_owned(), password: Password::from(password) }
+    let password = Password::from(password);
+    Sasl::Password(PasswordLogin { mechanism, username: "app".to_owned(), password })
 }
 
 /// Writes a record to `trail` and returns the number of records in the topic.
