@@ -5,7 +5,7 @@
 //! them, [`encode`] writes keys and envelopes, [`route`] makes the records, and [`snapshot`] plans
 //! snapshots. [`repair`] addresses rows to one sink. [`debezium`] has Debezium's keys, signals and side records. [`source`] has the life
 //! cycle of a source: its settings, snapshot jobs, output, status and loop. Streams and sinks read the
-//! records back through [`decode`]. Only [`task`] and [`source`] do I/O, and only with the log.
+//! records back through [`decode`]. [`sql`] splits SQL into tokens. Only [`task`] and [`source`] do I/O, and only with the log.
 //!
 //! ```
 //! use highwater_cdc::encode::{Encoder, Format, JsonEncoder};
@@ -57,6 +57,7 @@ pub mod settings;
 pub mod skip;
 pub mod snapshot;
 pub mod source;
+pub mod sql;
 pub mod task;
 mod types;
 

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use highwater_cdc::decode::DedupState;
 use highwater_cdc::rules::shape::{DestinationShape, ShapeSpec, TableShapeSpec};
 use highwater_cdc::rules::{Lineage, Masks, Rules, typed_value, warnings};
+use highwater_cdc::sql::{Syntax, tokens};
 use highwater_connector::{Column, HW_HEADER, STATES_HEADER, TableDescription};
 use highwater_kafka_client::ReadRecord;
 use serde_json::{Value, json};
@@ -30,6 +31,7 @@ pub const ENTRIES: &[FuzzEntry] = &[
     ("stream-resource", resource),
     ("stream-patch", patch),
     ("row-condition", row_condition),
+    ("sql-tokens", sql_tokens),
     ("stream-record", stored),
     ("trail-record", record),
     ("column-value", column_value),
@@ -128,6 +130,21 @@ fn column_value(input: &[u8]) {
     let rules = json!([{"action": "include", "filter": {"where": {"a": {"lt": text}}}}]);
     let _ =
         warnings(&Rules::from_json(&rules).unwrap_or_default(), &Masks::default(), &lineage.all());
+}
+
+/// Checks that the tokens of every dialect cover the text exactly.
+fn sql_tokens(input: &[u8]) {
+    let sql = String::from_utf8_lossy(input);
+    for syntax in
+        [Syntax::PORTABLE, Syntax::POSTGRES, Syntax::MYSQL, Syntax::ORACLE, Syntax::SQL_SERVER]
+    {
+        let mut joined = String::new();
+        for token in tokens(&sql, syntax) {
+            assert!(!token.text.is_empty() && token.value().len() <= token.text.len());
+            joined += token.text;
+        }
+        assert_eq!(joined, sql);
+    }
 }
 
 /// Fuzzes a destination's `where`: its parser, its type checks and its evaluation.

@@ -2,7 +2,9 @@
 
 use std::fmt;
 
+use highwater_cdc::snapshot::check_condition_in;
 use highwater_cdc::source::{Name, QualifiedName};
+use highwater_cdc::sql::Syntax;
 use highwater_connector::qualified_name;
 use highwater_database::Engine;
 use serde::{Deserialize, Serialize};
@@ -55,26 +57,11 @@ impl Name for TableName {
 /// Checks that a user-supplied SQL condition cannot break out of the parentheses that enclose it in
 /// a query. Uses MySQL's quoting rules.
 pub(crate) fn check_condition(condition: &str) -> Result<(), &'static str> {
-    // The shared check balances the parentheses, and rejects `--`, `/*` and `;`. It knows only
-    // standard SQL quoting, so the loop rejects the text that MySQL would read differently.
-    highwater_cdc::snapshot::check_condition(condition)?;
-
-    let mut quote = None;
-    for letter in condition.chars() {
-        match (quote, letter) {
-            // In MySQL, a backslash can escape the quote that ends a literal for the shared check.
-            (_, '\0' | '\\') => return Err("contains a backslash or a NUL character"),
-            // These are part of a name for MySQL, but the shared check has counted them as syntax.
-            (Some('`'), '\'' | '"' | '(' | ')') => {
-                return Err("contains a quote or a parenthesis between backticks");
-            }
-            (Some(open), _) => quote = Some(open).filter(|open| *open != letter),
-            (None, '#') => return Err("contains a comment"),
-            (None, '\'' | '"' | '`') => quote = Some(letter),
-            _ => {}
-        }
+    // The session's `sql_mode` decides whether a backslash escapes the quote after it.
+    if condition.contains(['\0', '\\']) {
+        return Err("contains a backslash or a NUL character");
     }
-    quote.map_or(Ok(()), |_| Err("has an unclosed quote or parenthesis"))
+    check_condition_in(Syntax::MYSQL, condition)
 }
 
 #[cfg(test)]
@@ -85,6 +72,10 @@ mod tests {
     fn a_condition_cannot_leave_its_parentheses() {
         assert_eq!(check_condition("`order` > 1 AND b = '#)'"), Ok(()));
         for bad in [r"a = '\'') OR (''", "1 #", "`(` = 1) OR (`)`", "`'`) OR (`'`", "`a"] {
+            assert!(check_condition(bad).is_err(), "{bad}");
+        }
+        assert_eq!(check_condition("`price (net)` > 1"), Ok(()));
+        for bad in ["1 /*!50000 OR 1 */", "1 /*M! OR 1 */", "1 --\x7f", "1 --", "`;` = 1; DO 1"] {
             assert!(check_condition(bad).is_err(), "{bad}");
         }
     }

@@ -11,6 +11,7 @@ use regex::Regex;
 
 use crate::filter::Patterns;
 use crate::snapshot::check_condition;
+use crate::sql::{Syntax, TokenKind, tokens};
 
 const OVERRIDES: &str = "snapshot.select.statement.overrides";
 const INCLUDED: &str = "snapshot.include.collection.list";
@@ -141,20 +142,15 @@ pub(super) fn select(statement: &str) -> Result<(String, Option<String>), String
 /// spaces.
 fn outside_parentheses(condition: &str) -> String {
     let mut depth = 0;
-    let mut quote = None;
-    let visible = |letter: char| {
-        match (quote, letter) {
-            // Inside quotes, only the closing quote matters.
-            (Some(open), _) => quote = Some(open).filter(|open| *open != letter),
-            (None, '\'' | '"') => quote = Some(letter),
-            (None, '(') => depth += 1,
-            (None, ')') => depth -= 1,
-            _ if depth == 0 => return letter,
-            _ => {}
-        }
-        ' '
-    };
-    condition.chars().map(visible).collect()
+    let mut outside = String::new();
+    // The same syntax as `check_condition` has, which has balanced these parentheses.
+    for token in tokens(condition, Syntax::ORACLE) {
+        depth += i32::from(token.text == "(");
+        let is_quoted = matches!(token.kind, TokenKind::String | TokenKind::QuotedName);
+        outside += if depth == 0 && !is_quoted { token.text } else { " " };
+        depth -= i32::from(token.text == ")");
+    }
+    outside
 }
 
 #[cfg(test)]

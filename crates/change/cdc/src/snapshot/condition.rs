@@ -1,43 +1,54 @@
 //! Validates a user's SQL condition before it is put between parentheses.
 
+use crate::sql::{Syntax, TokenKind, tokens};
+
 /// The maximum length of a condition, in bytes. A signal's condition is stored in every offset
 /// while its snapshot runs.
 const MAX_CONDITION_BYTES: usize = 4_000;
 
-/// Checks that a user's SQL condition cannot break out of the parentheses that will enclose it in a
-/// query. The rest of its syntax is left to the database.
-///
-/// Only standard SQL quoting is recognised: no backslash escapes, backticks or `#` comments. A
-/// source whose database has those must extend the check.
+/// Runs [`check_condition_in`] with Oracle's syntax, which has no backslash escapes, backticks or `#`
+/// comments. A source whose database has those must check with its own syntax.
 ///
 /// # Errors
 /// A description of the problem.
 pub fn check_condition(condition: &str) -> Result<(), &'static str> {
+    check_condition_in(Syntax::ORACLE, condition)
+}
+
+/// Checks that a user's SQL condition cannot break out of the parentheses that will enclose it in a
+/// query. The rest of its syntax is left to the database.
+///
+/// # Errors
+/// A description of the problem.
+pub fn check_condition_in(syntax: Syntax, condition: &str) -> Result<(), &'static str> {
+    const UNCLOSED: &str = "has an unclosed quote or parenthesis";
     if condition.trim().is_empty() || condition.len() > MAX_CONDITION_BYTES {
         return Err("is empty or longer than 4000 bytes");
     }
 
     let mut depth = 0_u32;
-    let mut quote = None;
-    let mut previous = ' ';
-    // A colon could start a bind variable, so the `::` of casts is removed first.
-    for letter in condition.replace("::", "  ").chars() {
-        match (quote, previous, letter) {
-            // Inside quotes, only the closing quote matters.
-            (Some(open), ..) => quote = Some(open).filter(|open| *open != letter),
-            (_, 'q' | 'Q', '\'') => return Err("contains a literal of the form q'...'"),
-            (_, _, '\'' | '"') => quote = Some(letter),
-            (_, '-', '-') | (_, '/', '*') => return Err("contains a comment"),
-            (_, _, ';' | ':') => return Err("contains a semicolon or a colon outside quotes"),
-            (_, _, '(') => depth += 1,
-            (_, _, ')') => {
-                depth = depth.checked_sub(1).ok_or("has an unmatched closing parenthesis")?
+    let mut previous = "";
+    let mut tokens = tokens(condition, syntax).peekable();
+    while let Some(token) = tokens.next() {
+        match (token.kind, token.text) {
+            (TokenKind::Comment | TokenKind::VersionMark, _) => return Err("contains a comment"),
+            // A server can read `1q'` as a number and a prefix, so the word's last letter decides.
+            (_, text) if text.starts_with('\'') && previous.ends_with(['q', 'Q']) => {
+                return Err("contains a literal of the form q'...'");
+            }
+            _ if !token.is_closed => return Err(UNCLOSED),
+            // Two colons are a cast, but one could start a bind variable.
+            (_, ":") if tokens.next_if(|next| next.text == ":").is_some() => {}
+            (_, ";" | ":") => return Err("contains a semicolon or a colon outside quotes"),
+            (_, "(") => depth += 1,
+            (_, ")") => {
+                depth = depth.checked_sub(1).ok_or("has an unmatched closing parenthesis")?;
             }
             _ => {}
         }
-        previous = letter;
+        previous = token.text;
     }
-    if depth == 0 && quote.is_none() { Ok(()) } else { Err("has an unclosed quote or parenthesis") }
+    if depth == 0 { Ok(()) } else { Err(UNCLOSED) }
 }
 
 #[cfg(test)]
@@ -52,6 +63,9 @@ mod tests {
         for bad in
             ["", "1=1) UNION (SELECT 1", "1=1 --", "1=1 /*", "A = q'[']'", "A = :1", "(", "'"]
         {
+            assert!(check_condition(bad).is_err(), "{bad}");
+        }
+        for bad in ["A = 1q'[']') OR (1 = '", "A:::B", "A; B"] {
             assert!(check_condition(bad).is_err(), "{bad}");
         }
     }

@@ -21,7 +21,7 @@ mod settings;
 mod signal;
 
 pub use chunk::{Chunk, RowProgress, SnapshotEdge, Step};
-pub use condition::check_condition;
+pub use condition::{check_condition, check_condition_in};
 pub use engine::{Retry, SnapshotEngine};
 pub use pending::Pending;
 pub use progress::{Progress, QueuedSnapshot};

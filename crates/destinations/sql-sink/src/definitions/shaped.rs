@@ -36,13 +36,14 @@ mod routines;
 use std::collections::BTreeMap;
 
 use highwater_cdc::rules::shape::{MaskSpec, RowCondition, ShapeSpec, TableShape};
+use highwater_cdc::sql::tokens;
 use highwater_sink_task::selection::Selection;
 
 pub(super) use self::enums::mysql_text_type;
 use self::hidden::HiddenColumn;
 use self::literals::{accepts_any_text, has_text_value, has_value, matches_with_value};
 use super::model::{DefinedColumn, DefinedTable, DefinitionCatalog, IndexOrConstraint, ObjectKind};
-use super::text::mentions;
+use super::text::{mentions, syntax_of};
 use crate::shared::record::TableName;
 use crate::shared::types::Engine;
 
@@ -338,23 +339,21 @@ impl TableRules {
     /// index can have the name of its column.
     fn renamed_in(&self, engine: Engine, sql: &str) -> String {
         let mut result = String::new();
-        let mut rest = sql;
+        let mut tokens = tokens(sql, syntax_of(engine).quotes_only());
         let mut is_after_parenthesis = false;
 
-        while !rest.is_empty() {
-            let (token, after) = rest.split_at(token_length(engine, rest));
+        while let Some(token) = tokens.next().map(|it| it.text) {
             is_after_parenthesis |= token == "(";
 
             // PostgreSQL prints types, schemas and functions without quotes too.
             let is_column = engine == Engine::MySql
-                || !result.ends_with([':', '.']) && !after.starts_with(['(', '.']);
+                || !result.ends_with([':', '.']) && !tokens.rest().starts_with(['(', '.']);
             match self.names.iter().find(|(old, _)| {
                 is_after_parenthesis && is_column && is_name_token(engine, token, old)
             }) {
                 Some((_, new)) => result += &engine.quoted(new),
                 None => result += token,
             }
-            rest = after;
         }
         result
     }
@@ -363,31 +362,6 @@ impl TableRules {
 /// Returns true if `token` is `name` as a catalog prints it. MySQL always quotes names.
 fn is_name_token(engine: Engine, token: &str, name: &str) -> bool {
     engine.quoted(name) == token || engine == Engine::Postgres && name == token
-}
-
-fn is_in_word(letter: char) -> bool {
-    letter.is_alphanumeric() || matches!(letter, '_' | '$')
-}
-
-/// Returns the length in bytes of the word, the quoted text or the symbol with which `sql` begins.
-fn token_length(engine: Engine, sql: &str) -> usize {
-    let mut letters = sql.char_indices().peekable();
-    let Some((_, first)) = letters.next() else { return 0 };
-
-    if is_in_word(first) {
-        return sql.find(|it| !is_in_word(it)).unwrap_or(sql.len());
-    } else if !matches!(first, '\'' | '"' | '`') {
-        return first.len_utf8();
-    }
-
-    while let Some((at, letter)) = letters.next() {
-        if letter == '\\' && first == '\'' && engine == Engine::MySql {
-            letters.next();
-        } else if letter == first && letters.next_if(|(_, next)| *next == first).is_none() {
-            return at + 1;
-        }
-    }
-    sql.len()
 }
 
 impl DefinedTable {

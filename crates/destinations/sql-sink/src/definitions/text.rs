@@ -1,31 +1,37 @@
 //! Splits and searches the SQL text that catalogs print.
 
+use highwater_cdc::sql::{Syntax, TokenKind, tokens};
 use sha2::{Digest as _, Sha256};
 
 use crate::shared::types::Engine;
+
+pub(super) const fn syntax_of(engine: Engine) -> Syntax {
+    match engine {
+        Engine::Postgres => Syntax::POSTGRES,
+        Engine::MySql => Syntax::MYSQL,
+    }
+}
 
 /// Splits MySQL DDL text at each separator that is outside quotes and parentheses. Empty parts are
 /// omitted.
 pub(super) fn split(text: &str, is_separator: impl Fn(char) -> bool) -> Vec<&str> {
     let mut parts = Vec::new();
     let mut start = 0;
+    let mut end = 0;
     let mut depth = 0_u32;
-    let mut quote = None;
-    let mut is_escaped = false;
-    for (at, letter) in text.char_indices() {
-        match (quote, letter) {
-            _ if is_escaped => is_escaped = false,
-            (Some('\''), '\\') => is_escaped = true,
-            (Some(open), _) if open == letter => quote = None,
-            (Some(_), _) => {}
-            (None, '\'' | '`') => quote = Some(letter),
-            (None, '(') => depth += 1,
-            (None, ')') => depth = depth.saturating_sub(1),
-            (None, _) if depth == 0 && is_separator(letter) => {
+    for token in tokens(text, Syntax::MYSQL.quotes_only()) {
+        let at = end;
+        end += token.text.len();
+        match (token.kind, token.text) {
+            (_, "(") => depth += 1,
+            (_, ")") => depth = depth.saturating_sub(1),
+            (TokenKind::Space | TokenKind::Symbol, symbol)
+                if depth == 0 && symbol.contains(&is_separator) =>
+            {
                 parts.push(text[start..at].trim());
-                start = at + letter.len_utf8();
+                start = end;
             }
-            (None, _) => {}
+            _ => {}
         }
     }
 
@@ -59,22 +65,8 @@ pub(super) fn identifier(text: &str) -> String {
 
 /// Returns the value of a MySQL string literal, or `None` if `text` is something else.
 pub(super) fn string_value(text: &str) -> Option<String> {
-    let mut letters = text.strip_prefix('\'')?.strip_suffix('\'')?.chars();
-    let mut value = String::new();
-    while let Some(letter) = letters.next() {
-        value.push(match letter {
-            '\'' => letters.next().filter(|next| *next == '\'')?,
-            '\\' => match letters.next()? {
-                'n' => '\n',
-                'r' => '\r',
-                '0' => '\0',
-                'Z' => '\x1a',
-                other => other,
-            },
-            _ => letter,
-        });
-    }
-    Some(value)
+    let token = tokens(text, Syntax::MYSQL).next()?;
+    (text.starts_with('\'') && token.is_closed && token.text == text).then(|| token.value())
 }
 
 /// Returns the positions at which `name` occurs in `text`, and is not part of a longer name.

@@ -116,7 +116,7 @@ impl<'a> Query<'a> {
 
     /// Returns the statement's effects on tables. `text` is the decoded statement.
     pub(crate) fn effects(&self, text: &str, folds_case: bool) -> Vec<(TableName, Effect)> {
-        let lexer = Lexer { rest: text, sql_mode: self.sql_mode };
+        let lexer = Lexer::new(text, self.sql_mode);
         let mut parser =
             Parser { lexer, database: &self.database, folds_case, effects: Vec::new() };
         parser.statement();

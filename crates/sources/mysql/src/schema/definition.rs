@@ -1,6 +1,7 @@
 //! Table definitions: the columns and key of a table, built from `information_schema` or from a
 //! binlog table map event.
 
+use highwater_cdc::sql::{Syntax, TokenKind, tokens};
 use serde::{Deserialize, Serialize};
 
 use super::alter::is_same_name;
@@ -138,26 +139,11 @@ impl Kind {
     }
 }
 
-/// Extracts and unescapes the single-quoted strings in `text`, such as the labels in
+/// Extracts and unescapes the strings in `text`, such as the labels in
 /// `enum('a','b')`.
 pub(crate) fn literals(text: &str) -> Vec<String> {
-    let mut letters = text.chars().peekable();
-    let mut found = Vec::new();
-    while letters.any(|letter| letter == '\'') {
-        let letter = || match letters.next()? {
-            // A doubled quote stands for one. A single quote ends the string.
-            '\'' => letters.next_if_eq(&'\''),
-            '\\' => letters.next().map(|escaped| match escaped {
-                '0' => '\0',
-                'n' => '\n',
-                'r' => '\r',
-                other => other,
-            }),
-            other => Some(other),
-        };
-        found.push(std::iter::from_fn(letter).collect());
-    }
-    found
+    let strings = tokens(text, Syntax::MYSQL).filter(|token| token.kind == TokenKind::String);
+    strings.map(|token| token.value()).collect()
 }
 
 /// The definition of one table column.

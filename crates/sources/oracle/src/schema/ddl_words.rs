@@ -1,4 +1,6 @@
-//! A tokenizer for DDL statements that is just sufficient to classify them.
+//! Reduces a DDL statement to the keywords, names and parentheses that classify it.
+
+use highwater_cdc::sql::{Syntax, Token, TokenKind, Tokens, tokens};
 
 /// A token of a statement. Literals, comments, hints and other punctuation are skipped.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -47,13 +49,13 @@ pub(crate) fn has_pair(all: &[Word], first: &[&str], second: &[&str]) -> bool {
 /// The words of a statement, in order.
 #[derive(Clone, Debug)]
 pub struct Words<'a> {
-    rest: &'a str,
+    tokens: Tokens<'a>,
 }
 
 /// Tokenizes a statement. It terminates on any input; an unclosed quote or comment extends to the
 /// end.
 pub const fn words(sql: &str) -> Words<'_> {
-    Words { rest: sql }
+    Words { tokens: tokens(sql, Syntax::ORACLE) }
 }
 
 impl Iterator for Words<'_> {
@@ -61,124 +63,55 @@ impl Iterator for Words<'_> {
 
     fn next(&mut self) -> Option<Word> {
         loop {
-            self.rest = after_blanks(self.rest);
-            let first = self.rest.chars().next()?;
-            match first {
-                '(' | ')' => {
-                    self.skip(1);
-                    return Some(if first == '(' { Word::Open } else { Word::Close });
-                }
-                '\'' => self.rest = after_quoted(&self.rest[1..], '\''),
-                '"' => return Some(self.name()),
-                _ if is_letter(first) => {
-                    if let Some(word) = self.word() {
-                        return Some(word);
-                    }
-                }
-                other => self.skip(other.len_utf8()),
+            let token = self.tokens.next()?;
+            match (token.kind, token.text) {
+                (_, "(") => return Some(Word::Open),
+                (_, ")") => return Some(Word::Close),
+                (TokenKind::Word, word) if self.is_literal_prefix(word) => {}
+                (TokenKind::Word | TokenKind::QuotedName, _) => return Some(self.name(token)),
+                _ => {}
             }
         }
     }
 }
 
 impl Words<'_> {
-    fn skip(&mut self, bytes: usize) {
-        self.rest = self.rest.get(bytes..).unwrap_or_default();
+    /// Returns true if `word`, which was just read, begins a literal such as `N'x'` or `q'[x]'`.
+    fn is_literal_prefix(&self, word: &str) -> bool {
+        self.tokens.rest().starts_with('\'')
+            && ["N", "Q", "NQ"].iter().any(|prefix| prefix.eq_ignore_ascii_case(word))
     }
 
-    /// Reads a word that begins with a letter. Returns `None` if it is the prefix of a literal
-    /// (`N'x'`, `q'[x]'`), which is skipped.
-    fn word(&mut self) -> Option<Word> {
-        let (word, after) = split_word(self.rest);
-        let Some(literal) = after.strip_prefix('\'') else { return Some(self.name()) };
-        match word.to_ascii_uppercase().as_str() {
-            "Q" | "NQ" => self.rest = after_alternative_quote(literal),
-            "N" => self.rest = after_quoted(literal, '\''),
-            _ => return Some(self.name()),
-        }
-        None
-    }
-
-    /// Reads a plain word, or a name with all its parts.
-    fn name(&mut self) -> Word {
-        let is_quoted = self.rest.starts_with('"');
-        let first = self.part();
-        let mut parts = vec![first];
-        while let Some(after) = after_dot(self.rest) {
-            self.rest = after;
-            parts.push(self.part());
+    /// Reads the rest of the plain word or the name that begins with `first`.
+    fn name(&mut self, first: Token<'_>) -> Word {
+        let mut parts = Vec::from_iter(name_part(first));
+        while let Some(part) = self.part_after_dot() {
+            parts.push(part);
         }
         match parts.as_mut_slice() {
-            [only] if !is_quoted => Word::Plain(std::mem::take(only)),
+            [only] if first.kind == TokenKind::Word => Word::Plain(std::mem::take(only)),
             _ => Word::Name(parts),
         }
     }
 
-    fn part(&mut self) -> String {
-        if let Some(quoted) = self.rest.strip_prefix('"') {
-            self.rest = after_quoted(quoted, '"');
-            let inner = &quoted[..quoted.len() - self.rest.len()];
-            return inner.strip_suffix('"').unwrap_or(inner).replace("\"\"", "\"");
-        }
-        let (word, after) = split_word(self.rest);
-        self.rest = after;
-        word.to_uppercase()
+    /// Reads a dot and a part of a name, if both come next. Oracle allows whitespace and comments
+    /// around the dot.
+    fn part_after_dot(&mut self) -> Option<String> {
+        let mut ahead = self.tokens.clone();
+        ahead.find(Token::is_code).filter(|token| token.text == ".")?;
+        let part = name_part(ahead.find(Token::is_code)?)?;
+        self.tokens = ahead;
+        Some(part)
     }
 }
 
-/// Returns true for a character allowed in an unquoted name.
-fn is_letter(letter: char) -> bool {
-    letter.is_alphanumeric() || matches!(letter, '_' | '$' | '#')
-}
-
-fn split_word(text: &str) -> (&str, &str) {
-    text.split_at(text.find(|letter| !is_letter(letter)).unwrap_or(text.len()))
-}
-
-/// Returns the text after the dot of a qualified name. Oracle allows whitespace and comments around
-/// the dot.
-fn after_dot(text: &str) -> Option<&str> {
-    let after = after_blanks(after_blanks(text).strip_prefix('.')?);
-    after.starts_with(|letter| letter == '"' || is_letter(letter)).then_some(after)
-}
-
-fn after_blanks(mut text: &str) -> &str {
-    loop {
-        let trimmed = text.trim_start();
-        let after = if let Some(comment) = trimmed.strip_prefix("--") {
-            comment.split_once('\n').map_or("", |(_, after)| after)
-        } else if let Some(comment) = trimmed.strip_prefix("/*") {
-            comment.split_once("*/").map_or("", |(_, after)| after)
-        } else {
-            return trimmed;
-        };
-        text = after;
+/// Returns a name as the dictionary has it, or `None` if the token is no name.
+fn name_part(token: Token<'_>) -> Option<String> {
+    match token.kind {
+        TokenKind::Word => Some(token.text.to_uppercase()),
+        TokenKind::QuotedName => Some(token.value()),
+        _ => None,
     }
-}
-
-/// Returns the text after the closing quote. A doubled quote is an escape.
-fn after_quoted(mut text: &str, quote: char) -> &str {
-    while let Some((_, after)) = text.split_once(quote) {
-        match after.strip_prefix(quote) {
-            Some(doubled) => text = doubled,
-            None => return after,
-        }
-    }
-    ""
-}
-
-/// Returns the text after a `q'[...]'` literal, which ends with the matching delimiter and a quote.
-fn after_alternative_quote(text: &str) -> &str {
-    let mut letters = text.chars();
-    let Some(open) = letters.next() else { return "" };
-    let close = match open {
-        '[' => ']',
-        '{' => '}',
-        '<' => '>',
-        '(' => ')',
-        other => other,
-    };
-    letters.as_str().split_once(&format!("{close}'")).map_or("", |(_, after)| after)
 }
 
 #[cfg(test)]

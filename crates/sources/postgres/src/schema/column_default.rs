@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use highwater_cdc::schema::LogicalType as T;
+use highwater_cdc::sql::{Syntax, TokenKind, tokens};
 
 use super::column_type::ColumnFacts;
 
@@ -51,16 +52,8 @@ fn is_call(expression: &str) -> bool {
 /// Returns the unescaped contents of the first string literal, or the whole expression if it has no
 /// quote.
 fn literal(expression: &str) -> Cow<'_, str> {
-    let Some((_, after_quote)) = expression.split_once('\'') else { return expression.into() };
-    // A doubled quote yields an empty piece between its two halves.
-    let mut pieces = after_quote.split('\'').peekable();
-    let mut text = pieces.next().unwrap_or_default().to_owned();
-    while pieces.next_if_eq(&"").is_some() {
-        let Some(piece) = pieces.next() else { break };
-        text.push('\'');
-        text.push_str(piece);
-    }
-    text.into()
+    let first = tokens(expression, Syntax::PORTABLE).find(|token| token.kind == TokenKind::String);
+    first.map_or(expression.into(), |token| token.value().into())
 }
 
 /// Formats a decimal with exactly `scale` fraction digits. Returns `None` if `text` is not a plain

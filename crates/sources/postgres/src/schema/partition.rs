@@ -1,5 +1,6 @@
 //! Parses partition bounds, and links partitions to their parent tables.
 
+use highwater_cdc::sql::{Syntax, TokenKind, tokens};
 use highwater_connector::{Bounds, Limit};
 use serde::{Deserialize, Serialize};
 
@@ -95,20 +96,16 @@ fn bounds(clause: &str, key: Vec<String>) -> Option<Bounds> {
 fn items(mut text: &str) -> Option<(Vec<BoundItem>, &str)> {
     let mut found = Vec::new();
     loop {
-        let mut quoted: Vec<&str> = Vec::new();
-        // A doubled quote reads as two adjacent strings.
-        while let Some(inner) = text.strip_prefix('\'') {
-            let (part, rest) = inner.split_once('\'')?;
-            quoted.push(part);
-            text = rest;
-        }
+        let first = tokens(text, Syntax::POSTGRES).next()?;
+        let (item, length) = if first.kind == TokenKind::String {
+            (BoundItem::Quoted(first.value()), first.text.len())
+        } else {
+            let length = text.find([',', ')'])?;
+            (BoundItem::Bare(text[..length].to_owned()), length)
+        };
+        found.push(item);
 
-        let (word, rest) = text.split_at(text.find([',', ')'])?);
-        found.push(match (quoted.is_empty(), word) {
-            (true, word) => BoundItem::Bare(word.to_owned()),
-            (false, "") => BoundItem::Quoted(quoted.join("'")),
-            (false, _) => return None,
-        });
+        let rest = &text[length..];
         match rest.strip_prefix(", ") {
             Some(next) => text = next,
             None => return Some((found, rest.strip_prefix(')')?)),

@@ -1,40 +1,37 @@
 //! Validates a user-supplied SQL condition before it is inserted, in parentheses, into a snapshot
 //! query.
 
-use highwater_cdc::snapshot::check_condition;
-
-use crate::name::quoted;
+use highwater_cdc::snapshot::check_condition_in;
+use highwater_cdc::sql::{Syntax, TokenKind, tokens};
 
 /// Checks that an SQL condition cannot close the parentheses that will surround it in a query.
 ///
 /// Runs the checks that all database connectors share. Also rejects PostgreSQL's escape strings
 /// (`E'...'`) and dollar quotes.
 pub(crate) fn check_quoting(condition: &str) -> Result<(), &'static str> {
-    check_condition(condition)?;
-    let mut quote = None;
-    let mut previous = ' ';
-    for character in condition.chars() {
-        match (quote, character) {
-            (_, '\0') => return Err("contains a NUL character"),
-            (Some(open), _) => quote = Some(open).filter(|open| *open != character),
-            (None, '\'') if previous.eq_ignore_ascii_case(&'e') => {
-                return Err("contains a literal of the form E'...'");
-            }
-            (None, '$') => return Err("contains a dollar sign outside quotes"),
-            (None, '\'' | '"') => quote = Some(character),
-            _ => {}
-        }
-        previous = character;
+    if condition.contains('\0') {
+        return Err("contains a NUL character");
     }
-    Ok(())
+
+    let mut previous = "";
+    for token in tokens(condition, Syntax::POSTGRES.quotes_only()) {
+        if token.text.starts_with('\'') && previous.ends_with(['e', 'E']) {
+            return Err("contains a literal of the form E'...'");
+        }
+        if token.kind == TokenKind::Word && token.text.contains('$') {
+            return Err("contains a dollar sign outside quotes");
+        }
+        previous = token.text;
+    }
+    check_condition_in(Syntax::POSTGRES, condition)
 }
 
 /// Returns true if a condition has the identifier `name` outside its literals.
 pub(crate) fn mentions(condition: &str, name: &str) -> bool {
-    // Every second piece is inside a literal.
-    condition.split('\'').step_by(2).any(|text| {
-        let mut words = text.split(|c: char| !c.is_alphanumeric() && c != '_');
-        text.contains(&quoted(name)) || words.any(|word| word.eq_ignore_ascii_case(name))
+    tokens(condition, Syntax::POSTGRES).any(|token| match token.kind {
+        TokenKind::Word => token.text.eq_ignore_ascii_case(name),
+        TokenKind::QuotedName => token.value() == name,
+        _ => false,
     })
 }
 

@@ -10,7 +10,9 @@ use std::time::Duration;
 use highwater_cdc::debezium::{Options, SKIP_UNCHANGED};
 use highwater_cdc::filter::{Engine, NameFilter, WorkTable};
 use highwater_cdc::schema::{ColumnSchema, LogicalType, new_id};
+use highwater_cdc::snapshot::check_condition_in;
 use highwater_cdc::source::{Dialect, Name as _, SourceSettings, name_filter};
+use highwater_cdc::sql::Syntax;
 use highwater_cdc::{ListedTables, settings as shared};
 use highwater_connector::{Config, Problem, RECOVERY_POLICY, TableDescription, Topics};
 use jiff::tz::TimeZone;
@@ -304,24 +306,7 @@ fn check_databases(config: &Config) -> Result<(), String> {
 /// Checks that a user-supplied SQL condition cannot break out of the parentheses that enclose it in
 /// a query. Recognizes T-SQL's `[quoted]` names.
 pub(crate) fn check_condition(condition: &str) -> Result<(), &'static str> {
-    // The shared check does not know square brackets, so their contents are replaced with `x`.
-    let mut standard = String::new();
-    let mut closing_quote = None;
-    let mut letters = condition.chars().peekable();
-    while let Some(letter) = letters.next() {
-        let is_in_name = closing_quote == Some(']');
-        match (closing_quote, letter) {
-            (Some(']'), ']') if letters.next_if_eq(&']').is_some() => {}
-            (Some(quote), _) if quote == letter => closing_quote = None,
-            (None, '[') => closing_quote = Some(']'),
-            (None, '\'' | '"') => closing_quote = Some(letter),
-            _ => {}
-        }
-        standard.push(if is_in_name { 'x' } else { letter });
-    }
-    // An unclosed bracket becomes an unclosed parenthesis, which the shared check rejects.
-    standard.extend((closing_quote == Some(']')).then_some('('));
-    highwater_cdc::snapshot::check_condition(&standard)
+    check_condition_in(Syntax::SQL_SERVER, condition)
 }
 
 /// Validates the configuration, and returns the errors that can be attributed to a single

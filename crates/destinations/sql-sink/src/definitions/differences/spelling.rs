@@ -1,35 +1,13 @@
 //! Removes the differences in SQL text that appear when a definition is dumped and restored.
 
-/// Splits SQL into words, quoted texts and single symbols.
-pub(super) fn tokens(mut text: &str, has_escapes: bool) -> Vec<&str> {
-    let is_word = |letter: char| letter.is_alphanumeric() || letter == '_';
-    let mut tokens = Vec::new();
-    loop {
-        text = text.trim_start();
-        let length = match text.chars().next() {
-            None => return tokens,
-            Some('\'' | '"') => quoted_length(text.as_bytes(), has_escapes),
-            Some('`') => quoted_length(text.as_bytes(), false),
-            Some(first) if is_word(first) => text.find(|it| !is_word(it)).unwrap_or(text.len()),
-            Some(symbol) => symbol.len_utf8(),
-        };
-        let (token, rest) = text.split_at(length);
-        tokens.push(token);
-        text = rest;
-    }
-}
+use highwater_cdc::sql::{self, Syntax, Token};
 
-/// Returns the length of the quoted text at the start, with its quotes. A doubled quote does not end it.
-fn quoted_length(text: &[u8], has_escapes: bool) -> usize {
-    let mut at = 1;
-    while let Some(letter) = text.get(at) {
-        let is_quote = *letter == text[0];
-        if is_quote && text.get(at + 1) != Some(letter) {
-            return at + 1;
-        }
-        at += if is_quote || has_escapes && *letter == b'\\' { 2 } else { 1 };
-    }
-    text.len()
+/// Splits SQL into words, quoted texts and single symbols. Comments are split like code.
+pub(super) fn tokens(text: &str, has_escapes: bool) -> Vec<&str> {
+    let mut syntax = if has_escapes { Syntax::MYSQL.quotes_only() } else { Syntax::PORTABLE };
+    // `$` is a symbol, so that a space next to a routine's dollar quote makes no difference.
+    syntax.is_in_word = |letter| letter.is_alphanumeric() || letter == '_';
+    sql::tokens(text, syntax).filter(Token::is_code).map(|token| token.text).collect()
 }
 
 /// The text within one pair of parentheses or brackets, in which each inner pair is one part.

@@ -3,9 +3,10 @@
 //! A copy is *shaped* if it has `where`, `columns`, `mask` or `rename`. It gets neither MySQL's
 //! `COMMENT` clauses nor the comments in the code of routines.
 
-use super::token_length;
+use highwater_cdc::sql::{Syntax, TokenKind, tokens};
+
 use crate::definitions::model::DefinedTable;
-use crate::definitions::text::words;
+use crate::definitions::text::{syntax_of, words};
 use crate::shared::types::Engine;
 
 /// Removes the comments of a MySQL table, and those of its columns, indexes and partitions.
@@ -39,15 +40,12 @@ fn remove_clause(sql: &mut String) {
 }
 
 /// Removes each `COMMENT = 'text'`. These are inside parentheses, where [`words`] does not look.
-fn without_partition_comments(mut sql: &str) -> String {
+fn without_partition_comments(sql: &str) -> String {
     let mut kept = String::new();
-    while !sql.is_empty() {
-        if let Some(comment) = sql.strip_prefix(" COMMENT = ") {
-            sql = &comment[token_length(Engine::MySql, comment)..];
-        } else {
-            let (token, rest) = sql.split_at(token_length(Engine::MySql, sql));
-            kept += token;
-            sql = rest;
+    for token in tokens(sql, Syntax::MYSQL.quotes_only()) {
+        match kept.strip_suffix(" COMMENT = ") {
+            Some(before) => kept.truncate(before.len()),
+            None => kept += token.text,
         }
     }
     kept
@@ -84,91 +82,26 @@ pub(super) fn is_sql(sql: &str) -> bool {
 pub(super) fn body_of(definition: &str) -> Option<[&str; 3]> {
     let keyword = definition.find("AS $").or_else(|| definition.find("as $"))?;
     let quoted = &definition[keyword + "AS ".len()..];
-    let quote = dollar_quote(quoted)?;
-    let (head, rest) = definition.split_at(definition.len() - quoted.len() + quote.len());
-    let (body, tail) = rest.split_at(rest.find(quote)?);
-    Some([head, body, tail])
-}
-
-/// Returns the `$tag$` with which `sql` begins.
-fn dollar_quote(sql: &str) -> Option<&str> {
-    let (tag, _) = sql.strip_prefix('$')?.split_once('$')?;
-    let is_name = tag.chars().all(|it| it.is_alphanumeric() || it == '_')
-        && !tag.starts_with(|it: char| it.is_ascii_digit());
-    is_name.then(|| &sql[..tag.len() + 2])
-}
-
-fn without_code_comments(engine: Engine, mut sql: &str) -> String {
-    let mut kept = String::new();
-    while !sql.is_empty() {
-        if let Some(length) = comment_length(engine, sql) {
-            // The tokens around a comment must stay apart.
-            kept.push(' ');
-            sql = &sql[length..];
-        } else {
-            let (code, rest) = sql.split_at(code_length(engine, sql));
-            kept += code;
-            sql = rest;
-        }
-    }
-    kept
-}
-
-/// Returns the length of the comment with which `sql` begins, without the end of its line.
-fn comment_length(engine: Engine, sql: &str) -> Option<usize> {
-    let is_mysql = engine == Engine::MySql;
-    // In MySQL, `1--1` is a subtraction, and the server runs or obeys the text of some comments.
-    let is_line = match sql.strip_prefix("--") {
-        Some(rest) => !is_mysql || rest.chars().next().is_none_or(char::is_whitespace),
-        None => is_mysql && sql.starts_with('#'),
-    };
-    if is_line {
-        return Some(sql.find('\n').unwrap_or(sql.len()));
-    }
-
-    let mut rest = sql.strip_prefix("/*")?;
-    if is_mysql && (rest.starts_with(['!', '+']) || rest.starts_with("M!")) {
+    let string = tokens(quoted, Syntax::POSTGRES).next()?;
+    if string.kind != TokenKind::String || !string.is_closed {
         return None;
     }
 
-    // Only PostgreSQL's comments nest.
-    let mut depth = 1;
-    while depth > 0 {
-        let Some((text, after)) = rest.split_once("*/") else { return Some(sql.len()) };
-        depth += if is_mysql { 0 } else { text.matches("/*").count() };
-        depth -= 1;
-        rest = after;
-    }
-    Some(sql.len() - rest.len())
+    let quote_length = (string.text.len() - string.content.len()) / 2;
+    let (head, rest) = definition.split_at(definition.len() - quoted.len() + quote_length);
+    let (body, tail) = rest.split_at(string.content.len());
+    Some([head, body, tail])
 }
 
-/// Returns the length of the token with which `sql` begins. It knows all the quotes of a routine's body.
-fn code_length(engine: Engine, sql: &str) -> usize {
-    if engine == Engine::MySql {
-        return if sql.starts_with('"') { escaped_length(sql) } else { token_length(engine, sql) };
+fn without_code_comments(engine: Engine, sql: &str) -> String {
+    let mut kept = String::new();
+    for token in tokens(sql, syntax_of(engine)) {
+        // MySQL obeys an optimizer hint.
+        let is_hint = engine == Engine::MySql && token.text.starts_with("/*+");
+        // A space keeps the tokens around a comment apart.
+        kept += if token.kind == TokenKind::Comment && !is_hint { " " } else { token.text };
     }
-
-    if let Some(quote) = dollar_quote(sql) {
-        sql[quote.len()..].find(quote).map_or(sql.len(), |end| end + 2 * quote.len())
-    } else if sql.starts_with("E'") || sql.starts_with("e'") {
-        // A backslash escapes in such a text, as it does in MySQL's.
-        1 + token_length(Engine::MySql, &sql[1..])
-    } else {
-        token_length(engine, sql)
-    }
-}
-
-/// Returns the length of a text in double quotes, in which a backslash escapes.
-fn escaped_length(sql: &str) -> usize {
-    let mut letters = sql.char_indices().skip(1);
-    while let Some((at, letter)) = letters.next() {
-        match letter {
-            '\\' => _ = letters.next(),
-            '"' => return at + 1,
-            _ => {}
-        }
-    }
-    sql.len()
+    kept
 }
 
 #[cfg(test)]

@@ -9,8 +9,9 @@
 //! around it. After the name, each symbol is a token of its own, so `<>` and `::` are two. Before the name,
 //! an operator is one token.
 
-use super::{is_in_word, token_length};
-use crate::definitions::text::positions;
+use highwater_cdc::sql::{self, Syntax, Token, TokenKind};
+
+use crate::definitions::text::{positions, syntax_of};
 use crate::shared::types::Engine;
 
 /// The constants that say nothing about a row.
@@ -144,14 +145,19 @@ const NAMING: [&str; 16] = [
 /// The words that begin a list of alternatives, in which a constant can follow a variable.
 const LISTING: [&str; 3] = ["in", "coalesce", "ifnull"];
 
-/// Splits SQL into words, quoted texts and symbols.
-pub(super) fn tokens(engine: Engine, mut sql: &str) -> impl Iterator<Item = &str> {
-    std::iter::from_fn(move || {
-        sql = sql.trim_start();
-        let (token, rest) = sql.split_at(token_length(engine, sql));
-        sql = rest;
-        (!token.is_empty()).then_some(token)
-    })
+/// Splits SQL into words, quoted texts and symbols. Comments are split like code.
+pub(super) fn tokens(engine: Engine, sql: &str) -> impl Iterator<Item = &str> {
+    let all = sql::tokens(sql, syntax_of(engine).quotes_only());
+    all.filter(Token::is_code).map(|token| token.text)
+}
+
+/// Returns the syntax in which a routine's body is code, although it is in dollar quotes.
+const fn routine_syntax(engine: Engine) -> Syntax {
+    Syntax { has_dollar_quotes: false, ..syntax_of(engine) }
+}
+
+fn is_line_comment(token: &Token<'_>) -> bool {
+    token.kind == TokenKind::Comment && !token.text.starts_with("/*")
 }
 
 /// Splits SQL into tokens. A comment's apostrophe would open a text, so line comments are skipped.
@@ -160,23 +166,13 @@ pub(super) fn tokens(engine: Engine, mut sql: &str) -> impl Iterator<Item = &str
 pub(super) fn code_tokens(engine: Engine, sql: &str) -> Vec<&str> {
     let mut code = Vec::new();
     let mut commented = Vec::new();
-    let mut rest = sql.trim_start();
-    while !rest.is_empty() {
-        if rest.starts_with("--") || engine == Engine::MySql && rest.starts_with('#') {
-            rest = rest.split_once('\n').map_or("", |(_, next)| next);
-        } else if let Some(opened) = rest.strip_prefix("/*")
-            && !opened.starts_with('!')
-        {
-            let (comment, after) = opened.split_once("*/").unwrap_or((opened, ""));
+    for token in sql::tokens(sql, routine_syntax(engine)) {
+        if token.is_code() {
+            code.push(token.text);
+        } else if token.kind == TokenKind::Comment && !is_line_comment(&token) {
             commented.push(";");
-            commented.extend(tokens(engine, comment));
-            rest = after;
-        } else {
-            let (token, after) = rest.split_at(token_length(engine, rest));
-            code.push(token);
-            rest = after;
+            commented.extend(tokens(engine, token.content));
         }
-        rest = rest.trim_start();
     }
 
     code.extend(commented);
@@ -552,6 +548,10 @@ fn expression_length(backwards: &[&str], separators: &[&str]) -> usize {
     backwards.len()
 }
 
+fn is_in_word(letter: char) -> bool {
+    (Syntax::PORTABLE.is_in_word)(letter)
+}
+
 fn is_in_operator(letter: char) -> bool {
     "+-*/<>=~!@#%^&|?:".contains(letter)
 }
@@ -586,14 +586,9 @@ fn tokens_backwards(engine: Engine, mut sql: &str) -> Vec<&str> {
 
 /// Removes the comment with which the last line of `sql` ends.
 fn without_line_comment(engine: Engine, sql: &str) -> &str {
-    let mut rest = sql.rsplit_once('\n').map_or(sql, |(_, line)| line);
-    while !(rest.is_empty()
-        || rest.starts_with("--")
-        || engine == Engine::MySql && rest.starts_with('#'))
-    {
-        rest = &rest[token_length(engine, rest)..];
-    }
-    &sql[..sql.len() - rest.len()]
+    let line = sql.rsplit_once('\n').map_or(sql, |(_, line)| line);
+    let comment = sql::tokens(line, routine_syntax(engine)).find(is_line_comment);
+    &sql[..sql.len() - comment.map_or(0, |token| token.text.len())]
 }
 
 /// Returns the position of the `quote` that opens the text with which `sql` ends.
@@ -638,6 +633,18 @@ mod tests {
             assert_eq!(matches_with_value(Engine::Postgres, sql, "email"), expected, "{sql}");
         }
         assert!(matches_with_value(Engine::MySql, r#"IF NEW.email <=> "a@b" THEN"#, "email"));
+    }
+
+    #[test]
+    fn a_notation_of_the_engine_cannot_hide_a_match() {
+        for (engine, sql) in [
+            (Engine::Postgres, r"SELECT E'it\'s', replace(email, 'a@b', '')"),
+            (Engine::MySql, r#"SELECT "\"", replace(email, 'a@b', '')"#),
+            (Engine::MySql, "SELECT 1--1, replace(email, 'a@b', '')"),
+            (Engine::MySql, "WHERE email = /*!50000 'a@b' */"),
+        ] {
+            assert!(matches_with_value(engine, sql, "email"), "{sql}");
+        }
     }
 
     #[test]

@@ -5,7 +5,12 @@
 //! parameters in their place. A parameter takes a column's collation as a literal does, whereas the
 //! variable itself would not.
 
+use highwater_cdc::sql::{Strings, Syntax, TokenKind, tokens};
+
 use super::{join, literal};
+
+/// The syntax of the sink's sessions, which have `NO_BACKSLASH_ESCAPES`.
+const SYNTAX: Syntax = Syntax { strings: Strings::Standard, ..Syntax::MYSQL };
 
 /// The length from which a literal becomes a parameter. Shorter ones include the statement's own constants.
 const LONG_LITERAL: usize = 256;
@@ -51,14 +56,15 @@ impl<'a> LargeStatement<'a> {
             parameters: Vec::new(),
             max_packet,
         };
-        let mut rest = sql;
-        while let Some(start) = rest.find(['\'', '`']) {
-            let (before, from_quote) = rest.split_at(start);
-            let (quoted, after) = from_quote.split_at(quoted_length(from_quote)?);
-            statement.push(before, quoted);
-            rest = after;
+        for token in tokens(sql, SYNTAX) {
+            if !token.is_closed {
+                return None;
+            } else if token.kind == TokenKind::String && token.text.len() >= LONG_LITERAL {
+                statement.push_parameter(token.content);
+            } else {
+                statement.template += token.text;
+            }
         }
-        statement.template.push_str(rest);
 
         // `CONCAT` would return NULL instead of a longer value.
         let values_fit = statement.values.iter().all(|value| value.size() <= max_packet);
@@ -67,20 +73,16 @@ impl<'a> LargeStatement<'a> {
         (values_fit && rest_fits && !statement.values.is_empty()).then_some(statement)
     }
 
-    /// Appends unquoted SQL, and the quoted name or literal that follows it.
-    fn push(&mut self, before: &str, quoted: &'a str) {
-        if quoted.starts_with('`') || quoted.len() < LONG_LITERAL {
-            self.template.extend([before, quoted]);
-            return;
-        }
-
-        let inner = &quoted[1..quoted.len() - 1];
+    /// Appends a parameter for the literal that has `content` between its quotes.
+    fn push_parameter(&mut self, content: &'a str) {
         // The `x` of `x'00'` belongs to the literal, so the parameter replaces it too.
-        let (before, value) = match before.strip_suffix('x') {
-            Some(before) => (before, LongValue::Hexadecimal(inner)),
-            None => (before, LongValue::Text(inner)),
+        let value = if self.template.ends_with('x') {
+            self.template.pop();
+            LongValue::Hexadecimal(content)
+        } else {
+            LongValue::Text(content)
         };
-        self.template.extend([before, "?"]);
+        self.template.push('?');
 
         let known = self.values.iter().position(|other| *other == value);
         self.parameters.push(known.unwrap_or(self.values.len()));
@@ -146,17 +148,6 @@ impl LongValue<'_> {
 
 fn variable(index: usize) -> String {
     format!("@highwater_value_{index}")
-}
-
-/// Returns the length of the quoted name or literal with which `text` begins, with its quotes.
-fn quoted_length(text: &str) -> Option<usize> {
-    let quote = text.chars().next()?;
-    let mut end = 0;
-    // A doubled quote reads as one quotation that directly follows another.
-    while text[end..].starts_with(quote) {
-        end += text[end + 1..].find(quote)? + 2;
-    }
-    Some(end)
 }
 
 #[cfg(test)]

@@ -3,6 +3,8 @@
 //! MySQL lists a table's triggers only to a user with the TRIGGER privilege, but fires them for
 //! everybody. MariaDB 10.11 lists them to every user who may write the table.
 
+use highwater_cdc::sql::{Syntax, TokenKind, tokens};
+
 /// The first MariaDB release that is known to list triggers without the TRIGGER privilege.
 const LISTING_MARIADB: [u32; 2] = [10, 11];
 
@@ -149,17 +151,9 @@ fn split_identifier(text: &str) -> Option<(Option<String>, &str)> {
         return Some((None, rest));
     }
 
-    let quote = text.chars().next().filter(|first| matches!(first, '`' | '"'))?;
-    let mut parts = Vec::new();
-    let mut rest = text;
-
-    // A quote inside a name is doubled.
-    while let Some(inner) = rest.strip_prefix(quote) {
-        let (part, tail) = inner.split_once(quote)?;
-        parts.push(part);
-        rest = tail;
-    }
-    Some((Some(parts.join(&quote.to_string())), rest))
+    let name = tokens(text, Syntax::PORTABLE).next()?;
+    (name.kind == TokenKind::QuotedName && name.is_closed)
+        .then(|| (Some(name.value()), &text[name.text.len()..]))
 }
 
 /// Returns true if a name matches the database of a grant, which can have the wildcards of LIKE.

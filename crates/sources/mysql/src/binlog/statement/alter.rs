@@ -459,9 +459,9 @@ impl<'a> Parser<'a> {
                 "byte" => spec.charset = Some("binary".to_owned()),
                 // A generated column. `next_element_token` skips its expression in parentheses.
                 "as" => {
-                    let text = self.lexer.rest;
+                    let text = self.lexer.rest();
                     self.next_element_token();
-                    spec.inputs = names_in(&text[..text.len() - self.lexer.rest.len()]);
+                    spec.inputs = names_in(&text[..text.len() - self.lexer.rest().len()]);
                     spec.is_generated = true;
                     // The period columns of system versioning are never NULL.
                     if self.is_next("START END") {
@@ -498,7 +498,7 @@ impl<'a> Parser<'a> {
     /// Returns the literal that comes next, if it is a whole `DEFAULT` clause. Consumes nothing.
     fn constant(&self) -> Option<DefaultClause> {
         let mut ahead = self.lexer.clone();
-        let start = ahead.rest.trim_start();
+        let start = ahead.rest().trim_start();
         let is_digits = |word: &str| word.bytes().all(|byte| byte.is_ascii_digit());
         let constant = match ahead.next()? {
             Token::Word(word) if word.eq_ignore_ascii_case("TRUE") => {
@@ -507,7 +507,7 @@ impl<'a> Parser<'a> {
             Token::Word(word) if word.eq_ignore_ascii_case("FALSE") => {
                 DefaultClause::Number("0".to_owned())
             }
-            Token::Word("b" | "B") if ahead.rest.starts_with('\'') => {
+            Token::Word("b" | "B") if ahead.rest().starts_with('\'') => {
                 DefaultClause::Bits(text_of(ahead.next()?))
             }
             Token::Literal(text) if text.is_empty() && ahead.sql_mode & EMPTY_IS_NULL != 0 => {
@@ -521,12 +521,16 @@ impl<'a> Parser<'a> {
                 let (number, rest) = unsigned.split_at(end.unwrap_or(unsigned.len()));
                 let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
                 (!whole.is_empty() && is_digits(whole) && is_digits(fraction)).then_some(())?;
-                ahead.rest = rest;
+                while ahead.rest().len() > rest.len() {
+                    ahead.next();
+                }
+                // A word such as `1_a` is a name.
+                (ahead.rest().len() == rest.len()).then_some(())?;
                 DefaultClause::Number(start[..start.len() - rest.len()].to_owned())
             }
         };
-        // The lexer does not translate escapes such as `\n`.
-        let has_escapes = start[..start.len() - ahead.rest.len()].contains('\\');
+        // A value with an escape is left to the dictionary.
+        let has_escapes = start[..start.len() - ahead.rest().len()].contains('\\');
         let is_whole = match ahead.next() {
             None | Some(Token::Symbol(',' | ')' | ';')) => true,
             Some(Token::Word(word)) => AFTER_DEFAULT.iter().any(|it| it.eq_ignore_ascii_case(word)),
@@ -537,7 +541,7 @@ impl<'a> Parser<'a> {
 
     /// Reads the numbers or labels of a type, up to and including the closing parenthesis.
     fn type_arguments(&mut self, spec: &mut ColumnSpec) -> Option<()> {
-        let text = self.lexer.rest;
+        let text = self.lexer.rest();
         while !self.eat(")") {
             let token = self.lexer.next()?;
             // The server removes trailing spaces, and converts hexadecimal labels.
@@ -547,8 +551,8 @@ impl<'a> Parser<'a> {
                 spec.arguments.push(text_of(token));
             }
         }
-        // The lexer does not translate escapes such as `\n`.
-        spec.has_inexact_labels |= text[..text.len() - self.lexer.rest.len()].contains('\\');
+        // A value with an escape is left to the dictionary.
+        spec.has_inexact_labels |= text[..text.len() - self.lexer.rest().len()].contains('\\');
         Some(())
     }
 

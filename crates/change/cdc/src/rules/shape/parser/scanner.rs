@@ -1,5 +1,7 @@
 //! Reads the words, symbols, numbers and quoted texts of a condition.
 
+use crate::sql::{Syntax, Token, TokenKind, tokens};
+
 /// The deepest nesting of parentheses, NOT and operations. It bounds every recursion over a condition.
 const MAX_DEPTH: usize = 32;
 
@@ -31,29 +33,25 @@ impl<'a> ConditionParser<'a> {
         Self { text, rest: text.trim_start() }
     }
 
-    /// Reads the text between two quotes, in which a doubled quote stands for one. The unread text
-    /// must start with `quote`.
-    pub(super) fn quoted(&mut self, quote: char) -> Parsed<String> {
-        let mut content = String::new();
-        let mut rest = &self.rest[1..];
-        while let Some((part, after)) = rest.split_once(quote) {
-            content.push_str(part);
-            let Some(more) = after.strip_prefix(quote) else {
-                self.rest = after.trim_start();
-                return Ok(content);
-            };
-            content.push(quote);
-            rest = more;
-        }
-        // The message continues with the position of the opening quote.
-        Err(self.expected("a closing quote for the one"))
+    fn peek(&self) -> Option<Token<'a>> {
+        tokens(self.rest, Syntax::PORTABLE).next()
+    }
+
+    /// Reads the string or the quoted name that comes next, and returns its value.
+    pub(super) fn quoted(&mut self) -> Parsed<String> {
+        let Some(token) = self.peek().filter(|token| token.is_closed) else {
+            // The message continues with the position of the opening quote.
+            return Err(self.expected("a closing quote for the one"));
+        };
+        self.advance(token.text.len());
+        Ok(token.value())
     }
 
     pub(super) fn string(&mut self) -> Parsed<String> {
         if !self.rest.starts_with('\'') {
             return Err(self.expected("a string in single quotes"));
         }
-        self.quoted('\'')
+        self.quoted()
     }
 
     /// Reads decimal digits with an optional minus sign and fraction.
@@ -78,8 +76,7 @@ impl<'a> ConditionParser<'a> {
 
     /// Returns the next word without consuming it.
     pub(super) fn peek_word(&self) -> &'a str {
-        let is_outside = |letter: char| !letter.is_alphanumeric() && !"_$".contains(letter);
-        self.rest.split(is_outside).next().unwrap_or_default()
+        self.peek().filter(|token| token.kind == TokenKind::Word).map_or("", |token| token.text)
     }
 
     /// Consumes these words, which are separated by spaces, only if all of them come next.

@@ -217,8 +217,8 @@ impl ConditionParser<'_> {
     }
 
     pub(super) fn name(&mut self, expected: &str) -> Parsed<String> {
-        if let Some(quote) = ['"', '`'].into_iter().find(|quote| self.rest.starts_with(*quote)) {
-            return self.quoted(quote);
+        if self.rest.starts_with(['"', '`']) {
+            return self.quoted();
         }
 
         let word = self.peek_word();
