@@ -8,7 +8,7 @@ from importlib.util import find_spec
 from pathlib import Path
 
 from testing.e2e.matrix import runner
-from testing.e2e.matrix.cells import Cell, all_cells, ci_cells, pairwise
+from testing.e2e.matrix.cells import Cell, all_cells, ci_cells
 from testing.e2e.matrix.clock import TIMEOUT
 from testing.support.packages import python_with
 from testing.support.sqlserver_database import PACKAGES
@@ -21,7 +21,6 @@ def main() -> int:
         choices = list(dict.fromkeys(names))
         parser.add_argument(f"--{dimension}", nargs="+", choices=choices, default=choices, metavar="NAME",
                             help=f"some of: {', '.join(choices)}")  # fmt: skip
-    parser.add_argument("--pairwise", action="store_true", help="reduce the cells to a selection with the same pairs")
     parser.add_argument("--ci", action="store_true", help="keep only the cells that CI runs")
     parser.add_argument("--jobs", type=int, default=1, help="how many pipelines run at once")
     parser.add_argument("--results", type=Path, default=runner.RESULTS, metavar="FILE",
@@ -36,8 +35,6 @@ def main() -> int:
     cells = [cell for cell in cells if all(name in getattr(options, it) for it, name in cell._asdict().items())]
     if not cells:
         parser.error("the matrix has no such cell")
-    if options.pairwise:
-        cells = pairwise(cells)
     if options.list:
         print(*cells, sep="\n")
         return 0

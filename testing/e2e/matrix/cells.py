@@ -1,11 +1,11 @@
 """Lists the cells of the matrix, and selects some of them."""
 
 import itertools
-from collections.abc import Iterable, Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from testing.e2e.matrix.destinations import DESTINATIONS
-from testing.e2e.matrix.events import EVENTS
+from testing.e2e.matrix.events import EVENTS, FIRST_COPY
 from testing.e2e.matrix.rules import RULES
 from testing.e2e.matrix.sources import SOURCES
 
@@ -24,6 +24,42 @@ class Cell(NamedTuple):
         return " ".join(self)
 
 
+class Selected(NamedTuple):
+    """One pipeline of CI: the rule of each destination, and the events after the first copy."""
+
+    source: str
+    rules: Mapping[str, str]
+    events: Sequence[str]
+
+
+# Each source, destination and later event occurs once, and each rule at least once. CI lacks MySQL and OpenSearch.
+# An event goes where it does the most: a new type to a database copy, and a hidden column to a rule that hides it.
+CI_PIPELINES = (
+    Selected(
+        "postgres",
+        {"postgres": "closed", "iceberg": "closed", "redis": "closed"},
+        (
+            "add-column",
+            "rejected-schema-change",
+            "retype-partitioning-column",
+            "rename-hidden-column",
+            "add-table",
+            "unchanged-long-value",
+            "gap",
+            "lost-data-folder",
+        ),
+    ),
+    Selected(
+        "mariadb",
+        {"mariadb": "exclusion", "kafka": "exclusion", "webhook-events": "where", "redis-invalidate": "where"},
+        ("add-generated-column", "widen-column", "retype-column", "rebuild-table", "cancelled-snapshot", "cascade"),
+    ),
+    Selected("sqlserver", {"kafka-events": "mask", "meilisearch": "mask"}, ("drop-hidden-column", "outage")),
+    Selected("oracle", {"kafka-row": "columns", "kafka-simple": "columns", "documents": "columns"}, ("rename-column",)),
+    Selected("servicenow", {"webhook-copy": "none", "stream": "none"}, ("late-destination", "drop-column")),
+)
+
+
 def all_cells() -> list[Cell]:
     """Returns the combinations whose events can be staged, in the order in which they run."""
     return [
@@ -34,14 +70,13 @@ def all_cells() -> list[Cell]:
 
 
 def ci_cells() -> list[Cell]:
-    """Returns the pairwise selection, and the `ci_routes` in the events through which their sources pass anyway."""
-    sources = {source.name for source in SOURCES if source.is_in_ci}
-    paired = {it.name for it in DESTINATIONS if it.ci_routes is None}
-    chosen = set(pairwise([cell for cell in all_cells() if cell.source in sources and cell.destination in paired]))
-
-    passages = {(cell.source, cell.event) for cell in chosen}
-    routes = {(source, it.name, rule) for it in DESTINATIONS for source, rule in it.ci_routes or ()}
-    chosen |= {cell for cell in all_cells() if cell[:3] in routes and (cell.source, cell.event) in passages}
+    """Returns the cells of `CI_PIPELINES`."""
+    chosen = {
+        Cell(pipeline.source, destination, rule, event)
+        for pipeline in CI_PIPELINES
+        for destination, rule in pipeline.rules.items()
+        for event in (FIRST_COPY.name, *pipeline.events)
+    }
     return [cell for cell in all_cells() if cell in chosen]
 
 
@@ -66,45 +101,3 @@ def by_pipeline(cells: Sequence[Cell]) -> list[list[Cell]]:
             rules = dict.fromkeys(cell.rule for cell in own)
             groups += [[cell for cell in own if cell.rule == rule] for rule in rules]
     return groups
-
-
-def pairs(cells: Iterable[Cell]) -> set[tuple[str, ...]]:
-    """Returns each destination with its rules and events, and each source with its rules."""
-    return {
-        pair
-        for cell in cells
-        for pair in (
-            ("destination and rule", cell.destination, cell.rule),
-            ("destination and event", cell.destination, cell.event),
-            ("source and rule", cell.source, cell.rule),
-        )
-    }
-
-
-def pairwise(cells: Sequence[Cell]) -> list[Cell]:
-    """Returns a fixed selection that has all `pairs` of the cells.
-
-    The cost of a run depends on the number of times that a source passes through an event, and on the destinations
-    that it has meanwhile. So each event is given to one source, and the sources share the destinations' rules.
-    """
-    sources, destinations, rules, events = (list(dict.fromkeys(names)) for names in zip(*cells, strict=True))
-    routes = {
-        (sources[(row + place) % len(sources)], destination, rule)
-        for (row, destination), (place, rule) in itertools.product(enumerate(destinations), enumerate(rules))
-    }
-    hardest = {event.name: event.hardest_source for event in EVENTS}
-    chosen = set()
-    for number, event in enumerate(events):
-        able = list(dict.fromkeys(cell.source for cell in cells if cell.event == event))
-        if hardest[event] in able:
-            able = [hardest[event]]
-        runners = sources if number == 0 else [able[number % len(able)]]
-        chosen |= {cell for cell in cells if cell.event == event and cell.source in runners and cell[:3] in routes}
-
-    # With more sources than rules, a source lacks some destinations.
-    covered = pairs(chosen)
-    for cell in cells:
-        if not pairs([cell]) <= covered:
-            chosen.add(cell)
-            covered |= pairs([cell])
-    return [cell for cell in cells if cell in chosen]

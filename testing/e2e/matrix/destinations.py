@@ -347,8 +347,6 @@ class Destination:
     name: str
     title: str
     create: Callable[[Site], Target]
-    # The pairs of a source and a rule that CI runs, or None for a selection with every rule and event.
-    ci_routes: tuple[tuple[str, str], ...] | None = None
     # The search engine that it needs from conda-forge.
     engine: str = ""
 
@@ -364,9 +362,9 @@ DESTINATIONS = (
     Destination("webhook-copy", "A webhook, `mode: copy`", CopyWebhook),
     Destination("webhook-events", "A webhook, `mode: events`", EventWebhook),
     Destination("stream", "A stream", Stream),
-    Destination("redis", "Redis, `mode: copy`", keyed.RedisCopy, (("postgres", "closed"),)),
-    Destination("redis-invalidate", "Redis, `mode: invalidate`", keyed.RedisInvalidation, (("mariadb", "where"),)),
-    Destination("documents", "Redis, with `documents`", documents.RedisDocuments, (("oracle", "columns"),)),
-    Destination("meilisearch", "Meilisearch", keyed.MeilisearchCopy, (("sqlserver", "mask"),), "meilisearch"),
-    Destination("opensearch", "OpenSearch", partial(keyed.SearchCopy, engine="opensearch"), (), "opensearch"),
+    Destination("redis", "Redis, `mode: copy`", keyed.RedisCopy),
+    Destination("redis-invalidate", "Redis, `mode: invalidate`", keyed.RedisInvalidation),
+    Destination("documents", "Redis, with `documents`", documents.RedisDocuments),
+    Destination("meilisearch", "Meilisearch", keyed.MeilisearchCopy, "meilisearch"),
+    Destination("opensearch", "OpenSearch", partial(keyed.SearchCopy, engine="opensearch"), "opensearch"),
 )

@@ -242,8 +242,6 @@ class Event:
     causes: tuple[str, ...] = ()
     # Whether the source may be unable to deliver some changes.
     loses_changes: bool = False
-    # The source that a selection uses, because the event is harmless for the others.
-    hardest_source: str = ""
 
 
 INCOMPLETE = "incomplete tables"
@@ -307,7 +305,6 @@ EVENTS = (
         "An update leaves a long value unchanged",
         keep_long_value,
         causes=("REPLICA IDENTITY", "without its unchanged values", INCOMPLETE, UNREVIEWED),
-        hardest_source="postgres",
     ),
     Event("cancelled-snapshot", "A snapshot is cancelled", cancel_snapshots, causes=("stale", INCOMPLETE)),
     # A lake's outage looks like a wrong path, which the sink does not retry.
@@ -333,6 +330,5 @@ EVENTS = (
         "A delete cascades",
         cascade,
         causes=(UNLOGGED_CASCADES, "foreign key", INCOMPLETE, MISSED_CHANGES),
-        hardest_source="mariadb",
     ),
 )

@@ -19,9 +19,9 @@ One test can run every source into every destination, with each [rule](../pipeli
 through the events below while rows are written. After each event, the destination must be right, and no hidden value
 may have arrived. An event that loses changes can need a person, and the test then runs the printed remedy.
 
-CI runs a selection. It has Redis and Meilisearch with one source and rule for each row below, and every other
-destination but OpenSearch with each rule and each event. Each run of the full tests has a rotating third of all cases.
-They have not run in one piece on one build. In the tables, *yes* means that the test has the case.
+CI has each source, destination, rule and event at least once, apart from MySQL and OpenSearch.
+Each run of the full tests has every source with every destination and event, under one rule that rotates.
+The cases have never all run on one build. In the tables, *yes* means that the test has the case.
 
 Highwater's logins to PostgreSQL, MariaDB and MySQL are no superusers.
 

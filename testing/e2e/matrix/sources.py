@@ -28,8 +28,6 @@ class Source:
     has_own_clock: bool = False
     # The destinations that cannot work, each with words of the plan's refusal. Any other refusal is a failure.
     refusals: Mapping[str, str] = field(default_factory=dict)
-    # Whether CI has its server.
-    is_in_ci: bool = True
 
 
 UNLOGGED_CASCADES = "MYSQL_CASCADE_NOT_LOGGED"
@@ -42,7 +40,7 @@ SOURCES = (
         {"add-generated-column": "only release 18 publishes such a column"},
     ),
     Source("mariadb", "MariaDB", databases.MySql, cascade_limit=UNLOGGED_CASCADES),
-    Source("mysql", "MySQL", partial(databases.MySql, release="8.4"), cascade_limit=UNLOGGED_CASCADES, is_in_ci=False),
+    Source("mysql", "MySQL", partial(databases.MySql, release="8.4"), cascade_limit=UNLOGGED_CASCADES),
     Source(
         "sqlserver",
         "SQL Server",

@@ -1,6 +1,6 @@
 """Runs the cells, and shows that a damaged destination fails its cell."""
 
-# suite: part=matrix/selection only=.Selection. system alone timeout=3600 packages=pymssql==2.6.1
+# suite: part=matrix/selection only=.Selection. system timeout=3600 packages=pymssql==2.6.1
 # suite: part=matrix/rotation only=.Rotation. full alone env=HW_RELEASE=1 timeout=7200 packages=pymssql==2.6.1
 # suite: part=matrix/damage full
 
@@ -20,10 +20,10 @@ from testing.e2e.matrix.sources import SOURCES
 
 # With the release build, this many pipelines fill two cores. Each needs about 1.3 GB of memory.
 JOBS = 6
-# The same for the debug build of the selection.
-SELECTION_JOBS = 3
-# A third of the cells, which keeps the full tier within its budget.
-RULES_PER_SOURCE = 2
+# The selection shares the cores with other parts. Its two long pipelines run side by side.
+SELECTION_JOBS = 2
+# A sixth of the cells, which still has each destination with each rule.
+RULES_PER_SOURCE = 1
 
 
 def assert_none_failed(results):

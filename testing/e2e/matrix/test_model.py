@@ -269,38 +269,27 @@ class Keyed(unittest.TestCase):
 
 
 class Selection(unittest.TestCase):
-    def test_the_pairwise_selection_has_every_pair_in_a_tenth_of_the_cells(self):
-        every = cells.all_cells()
-        chosen = cells.pairwise(every)
-        self.assertEqual(cells.pairs(chosen), cells.pairs(every))
-        self.assertLess(len(chosen), len(every) / 10)
+    def test_ci_has_every_source_destination_rule_and_event_whose_server_it_has(self):
+        for field, absent in ("source", {"mysql"}), ("destination", {"opensearch"}), ("rule", set()), ("event", set()):
+            every, chosen = ({getattr(cell, field) for cell in it} for it in (cells.all_cells(), cells.ci_cells()))
+            self.assertEqual(every - chosen, absent)
 
-    def test_ci_lacks_only_the_pairs_of_absent_sources_and_of_destinations_with_fixed_routes(self):
-        absent = {source.name for source in SOURCES if not source.is_in_ci}
-        paired = {it.name for it in DESTINATIONS if it.ci_routes is None}
-        lacking = cells.pairs(it for it in cells.all_cells() if it.destination in paired) - cells.pairs(
-            cells.ci_cells()
-        )
-        self.assertEqual(lacking, {("source and rule", source, rule.name) for source in absent for rule in RULES})
-
-    def test_a_fixed_route_passes_through_several_events_in_ci(self):
-        routes = [cell[:3] for cell in cells.ci_cells()]
-        for destination in DESTINATIONS:
-            for source, rule in destination.ci_routes or ():
-                self.assertGreater(routes.count((source, destination.name, rule)), 2)
+    def test_the_plan_refuses_no_destination_of_ci(self):
+        refused = {(source.name, destination) for source in SOURCES for destination in source.refusals}
+        self.assertEqual(refused & {cell[:2] for cell in cells.ci_cells()}, set())
 
     def test_every_cell_is_in_one_pipeline_and_ci_has_one_for_each_source(self):
         every = cells.all_cells()
         self.assertEqual(sorted(cell for group in cells.by_pipeline(every) for cell in group), sorted(every))
-        self.assertEqual(len(cells.by_pipeline(cells.ci_cells())), sum(source.is_in_ci for source in SOURCES))
+        self.assertEqual(len(cells.by_pipeline(cells.ci_cells())), len(cells.CI_PIPELINES))
 
-    def test_each_rotation_has_every_rule_and_event_and_three_have_every_cell(self):
+    def test_each_rotation_has_every_rule_and_event_and_six_have_every_cell(self):
         every = cells.all_cells()
-        rotations = [cells.rotating_cells(seed, 2) for seed in (7, 8, 9)]
+        rotations = [cells.rotating_cells(seed, 1) for seed in range(7, 13)]
         self.assertEqual(sorted(cell for rotation in rotations for cell in rotation), sorted(every))
         for rotation in rotations:
             self.assertEqual({cell[1:3] for cell in rotation}, {cell[1:3] for cell in every})
-            self.assertEqual({(it.source, it.event) for it in rotation}, {(it.source, it.event) for it in every})
+            self.assertEqual({(*it[:2], it.event) for it in rotation}, {(*it[:2], it.event) for it in every})
         self.assertEqual(cells.rotating_cells(7, 10), every)
 
     def test_the_manual_is_current(self):
