@@ -1,27 +1,27 @@
 """Runs the demos as tests, and checks that their comparators notice damage."""
 
 # suite: part=demo only=.Postgres.test_passes full alone timeout=3600
-# suite: part=demo-apache only=.Postgres.test_on_apache_kafka full alone timeout=3600
-# suite: part=demo-damage only=.Postgres.test_notices_damage full timeout=3600
-# suite: part=nosuppress only=.Postgres.test_fails_without_suppression full
-# suite: part=demo-exactly-once only=.Postgres.test_exactly_once full
-# suite: part=demo-mysql only=.Mysql.test_notices_damage full timeout=3600
-# suite: part=demo-mysql-8.4 only=.Mysql.test_passes mysql=8.4 full
-# suite: part=demo-mysql-exactly-once only=.Mysql.test_exactly_once full
-# suite: part=demo-oracle only=.Oracle. full
+# suite: part=demo-apache only=.Postgres.test_on_apache_kafka full rotates alone timeout=3600
+# suite: part=demo-damage only=.Postgres.test_notices_damage full rotates timeout=3600
+# suite: part=nosuppress only=.Postgres.test_fails_without_suppression full rotates
+# suite: part=demo-exactly-once only=.Postgres.test_exactly_once full rotates
+# suite: part=demo-mysql only=.Mysql.test_notices_damage full rotates timeout=3600
+# suite: part=demo-mysql-8.4 only=.Mysql.test_passes mysql=8.4 full rotates
+# suite: part=demo-mysql-exactly-once only=.Mysql.test_exactly_once full rotates
+# suite: part=demo-oracle only=.Oracle. full rotates
 # suite: part=demo-servicenow only=.ServiceNow. test
-# suite: part=demo-sqlserver only=.SqlServer.test_passes full
-# suite: part=demo-sqlserver-damage only=.SqlServer.test_notices_damage full timeout=3600
-# suite: part=demo-sqlserver-exactly-once only=.SqlServer.test_exactly_once full
+# suite: part=demo-sqlserver only=.SqlServer.test_passes full rotates
+# suite: part=demo-sqlserver-damage only=.SqlServer.test_notices_damage full rotates timeout=3600
+# suite: part=demo-sqlserver-exactly-once only=.SqlServer.test_exactly_once full rotates
 # suite: part=replicate/postgres only=.Replicate.test_passes full
-# suite: part=replicate/to-mysql only=.Replicate.test_to_mysql full
+# suite: part=replicate/to-mysql only=.Replicate.test_to_mysql full rotates
 # suite: part=replicate/to-8.4 only=.Replicate.test_to_mysql mysql=8.4 full repeat
-# suite: part=replicate/from-mysql only=.Replicate.test_from_mysql full
+# suite: part=replicate/from-mysql only=.Replicate.test_from_mysql full rotates
 # suite: part=replicate/from-8.4 only=.Replicate.test_from_mysql mysql=8.4 full repeat
-# suite: part=replicate/from-oracle only=.Replicate.test_from_oracle full
-# suite: part=replicate/damage only=.Replicate.test_notices_damage full timeout=3600
+# suite: part=replicate/from-oracle only=.Replicate.test_from_oracle full rotates
+# suite: part=replicate/damage only=.Replicate.test_notices_damage full rotates timeout=3600
 # suite: part=iceberg/demo only=.Iceberg.test_passes full
-# suite: part=iceberg/demo-mysql only=.Iceberg.test_from_mysql full
+# suite: part=iceberg/demo-mysql only=.Iceberg.test_from_mysql full rotates
 
 import json
 import os

@@ -1,3 +1,3 @@
 """Comparisons with other products, and third-party clients."""
 
-# suite: full
+# suite: full rotates

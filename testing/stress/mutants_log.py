@@ -4,7 +4,7 @@ Finds the calls in crates/log/storage/src; one without a name (the macro `site!`
 of the test named below. A survivor fails.
 """
 
-# suite: part=mutants-log full compiles
+# suite: part=mutants-log full rotates compiles
 
 import re
 import sys

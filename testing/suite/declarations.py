@@ -38,6 +38,7 @@ class Declaration:
     tier: Tier = Tier.TEST
     server: bool = False
     repeat: bool = False
+    rotates: bool = False
     static: bool = False
     compiles: bool = False
     alone: bool = False

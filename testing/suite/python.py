@@ -99,6 +99,7 @@ def parts(name: str = "", root: Path = TESTING) -> list[Part]:
             compiles=any(entry.declaration.compiles for entry in members),
             modules=[entry.module for entry in members],
             repeat=all(entry.declaration.repeat for entry in members),
+            rotates=all(entry.declaration.repeat or entry.declaration.rotates for entry in members),
             may_match=not name or any(entry.may_have(name) for entry in members),
         )
         for part, members in groups.items()

@@ -52,6 +52,10 @@ def select(command: str, names: Sequence[str], test: str) -> list[Part]:
 
     tiers = tiers_of(command)
     available = python.parts(test) + parts.TOOLS + rust.parts(test)
+    subjects = listed("SUBJECT")
+    if rust.ALL_DOCTESTS in names or not (crate or names or subjects):
+        available = rust.with_joined_doctests(available)
+
     if command == "check":
         selected = selection.of_crate(available, crate)
     elif test:
@@ -61,7 +65,7 @@ def select(command: str, names: Sequence[str], test: str) -> list[Part]:
     else:
         selected = selection.of_tiers(available, tiers)
 
-    if subjects := listed("SUBJECT"):
+    if subjects:
         selected = selection.of_subjects(selected, subjects)
     return history.longest_first(selected, history.durations(history.RECORD))
 
@@ -119,6 +123,12 @@ def main(command: str) -> int:
     selected = select(command, names, test)
     if os.environ.get("HIGHWATER_BUILT") and (not names or any(part.target for part in selected)):
         raise ValueError("HIGHWATER_BUILT works only with PARTS that names Python tests; unset it to test this code")
+
+    if is_full and is_whole_tier:
+        postponed = selection.for_other_seeds(selected, int(progress.seed), int(progress.scale))
+        selected = [part for part in selected if part not in postponed]
+        if postponed:
+            print(f"Left for other seeds: {', '.join(part.name for part in postponed)}.", flush=True)
 
     earlier = [part.name for part in selected if part.name in progress.parts and not test]
     results = [progress.result_of(name) for name in earlier]

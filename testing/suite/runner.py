@@ -129,6 +129,10 @@ class Part:
     compiles: bool = field(default=False, kw_only=True)
     # Runs tests of another part again, such as on another server release.
     repeat: bool = field(default=False, kw_only=True)
+    # A run of the whole full tier may leave it to another seed.
+    rotates: bool = field(default=False, kw_only=True)
+    # The package whose documentation has its tests.
+    doctests_of: str = field(default="", kw_only=True)
     # The Rust test program that it runs.
     target: Target | None = field(default=None, kw_only=True)
     # Runs in `make check`.

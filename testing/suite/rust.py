@@ -22,6 +22,7 @@ from testing.support import cargo
 from testing.support.cargo import Target
 
 DOC_EXAMPLE = re.compile(r"^\s*//[/!].*```", re.M)
+ALL_DOCTESTS = "cargo/doc"
 
 # The test programs that have been built.
 executables: dict[Target, str] = {}
@@ -105,6 +106,7 @@ def parts_of(target: Target, text: str = "") -> Iterator[Part]:
             tier=max(way.tier, first_tier(target)),
             alone=way.alone,
             repeat=way.repeat,
+            rotates=way.repeat or way.rotates,
             target=target,
             needs_no_server=way.tier is Tier.TEST and not has_server,
             may_match=rust_names.may_have(target.root, text),
@@ -113,14 +115,32 @@ def parts_of(target: Target, text: str = "") -> Iterator[Part]:
 
 def doctests(target: Target, text: str) -> Iterator[Part]:
     """Yields `cargo/CRATE/doc` for a library whose comments have examples."""
-
-    def work(result: Result) -> None:
-        result.test(["cargo", "test", "--locked", "--doc", f"--package={target.package}"], may_be_empty=True)
-
     if target.has_doctests and any(map(DOC_EXAMPLE.search, rust_names.sources(target.root))):
-        name = f"cargo/{target.folder.name}/doc"
-        tier = first_tier(target)
-        yield Part(name, work, tier=tier, static=True, compiles=True, needs_no_server=True, may_match=not text)
+        yield Part(
+            f"cargo/{target.folder.name}/doc",
+            partial(run_doctests, [target.package]),
+            tier=first_tier(target),
+            static=True,
+            compiles=True,
+            doctests_of=target.package,
+            needs_no_server=True,
+            may_match=not text,
+        )
+
+
+def with_joined_doctests(available: Sequence[Part]) -> list[Part]:
+    """Replaces the doc tests of the first tier by one part, so that Cargo checks the workspace only once."""
+    joined = [part for part in available if part.doctests_of and part.tier is Tier.TEST]
+    if not joined:
+        return list(available)
+
+    work = partial(run_doctests, [part.doctests_of for part in joined])
+    return [*(part for part in available if part not in joined), replace(joined[0], name=ALL_DOCTESTS, work=work)]
+
+
+def run_doctests(packages: Sequence[str], result: Result) -> None:
+    selection = [f"--package={package}" for package in packages]
+    result.test(["cargo", "test", "--locked", "--doc", "--no-fail-fast", *selection], may_be_empty=True)
 
 
 def listed(executable: str | Path, *flags: str) -> list[str]:

@@ -5,14 +5,26 @@ from collections.abc import Collection, Sequence
 from difflib import get_close_matches
 
 from testing.suite.runner import Part
+from testing.suite.skips import ASSIGNED
 from testing.suite.tiers import Tier
 
 SYNONYMS = {"cut over": "cutover", "mariadb": "mysql", "postgresql": "postgres", "sql server": "sqlserver"}
+# This many consecutive seeds run every part that rotates.
+TURNS = 3
 
 
 def of_tiers(available: Sequence[Part], tiers: Collection[Tier]) -> list[Part]:
     """Returns the parts of some tiers. The full tier includes the others."""
     return [part for part in available if part.tier in tiers or Tier.FULL in tiers]
+
+
+def for_other_seeds(selected: Sequence[Part], seed: int, scale: int) -> list[Part]:
+    """Returns the parts that rotate, and whose turn it is not. Each step of `scale` adds the next seed's turn."""
+    # A part to which CI leaves its skipped tests is the only one that runs them.
+    rotating = [it for it in selected if it.rotates and it.tier is Tier.FULL and it.name not in ASSIGNED.values()]
+    # Similar names follow each other, so each seed gets some of every subject.
+    rotating.sort(key=lambda part: part.name)
+    return [part for place, part in enumerate(rotating) if (place - seed) % TURNS >= scale]
 
 
 def of_subjects(available: Sequence[Part], subjects: Sequence[str]) -> list[Part]:

@@ -3,7 +3,7 @@
 # suite: part=iceberg/recovery only=despite_kills
 # suite: part=iceberg/changes
 # suite: part=iceberg/changes-long only=.Long.,.FromMySql. skip=despite_kills full
-# suite: part=iceberg/changes-readers only=.Polars.,.ClickHouse. full
+# suite: part=iceberg/changes-readers only=.Polars.,.ClickHouse. full rotates
 
 from testing.e2e.iceberg.lake_test import LakeTest
 from testing.support import iceberg_readers as readers

@@ -1,6 +1,6 @@
 """Counts the requests and the bytes that the sink costs on S3."""
 
-# suite: part=iceberg/costs full env=HW_TIMEOUT=900
+# suite: part=iceberg/costs full rotates env=HW_TIMEOUT=900
 
 import itertools
 import threading

@@ -2,7 +2,7 @@
 
 # suite: part=iceberg/changes
 # suite: part=iceberg/changes-long only=.Long. full
-# suite: part=iceberg/changes-readers only=.Polars. full
+# suite: part=iceberg/changes-readers only=.Polars. full rotates
 
 import re
 from pathlib import Path

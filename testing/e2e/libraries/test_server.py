@@ -1,6 +1,6 @@
 """The libraries on the real server and real stores."""
 
-# suite: part=libraries-asyncio only=asyncio full
+# suite: part=libraries-asyncio only=asyncio full rotates
 
 import base64
 import os

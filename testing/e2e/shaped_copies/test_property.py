@@ -3,7 +3,7 @@
 HW_SEED repeats a history, and HW_CASES sets its length.
 """
 
-# suite: part=shaped-copies/property full
+# suite: part=shaped-copies/property full rotates
 
 import os
 import random

@@ -8,7 +8,7 @@ settings, as in ?trustServerCertificate=true. The user must be a sysadmin. The t
 each test, all named highwater_test_*, and drop them. They need SQL Server 2019 or later, with a running Agent.
 """
 
-# suite: part=sqlserver-rehearsal arguments=--rehearse full
+# suite: part=sqlserver-rehearsal arguments=--rehearse full rotates
 
 import atexit
 import os

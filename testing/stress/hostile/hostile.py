@@ -5,7 +5,7 @@ afterwards nothing of the strangers is left: no memory to speak of, no connectio
 SEED chooses what is said; SECONDS how long the slow connections last (60). The last line is JSON.
 """
 
-# suite: part=hostile full alone
+# suite: part=hostile full rotates alone
 
 import json
 import os

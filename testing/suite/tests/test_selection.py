@@ -56,6 +56,13 @@ class Choices(unittest.TestCase):
             with self.assertRaisesRegex(ValueError, "subjects include sql-sink"):
                 selection.of_subjects(parts, ["mysql", unknown])
 
+    def test_three_seeds_run_each_rotating_part_once_and_a_larger_scale_runs_all(self):
+        rotating = [Part(f"x/{number}", print, tier=Tier.FULL, rotates=True) for number in range(6)]
+        parts = [*PARTS, *rotating, Part("cargo/postgres/18", print, tier=Tier.FULL, rotates=True)]
+        postponed = Counter(name for seed in (7, 8, 9) for name in names(selection.for_other_seeds(parts, seed, 1)))
+        self.assertEqual(postponed, dict.fromkeys(names(rotating), 2))
+        self.assertEqual(selection.for_other_seeds(parts, 7, 3), [])
+
     def test_new_parts_start_first_and_then_the_longest(self):
         self.assertEqual(
             names(history.longest_first(PARTS[:3], {"x": 1, "x/browser": 9})), ["x/slow", "x/browser", "x"]
@@ -103,13 +110,21 @@ class Repository(unittest.TestCase):
                 self.built(**arguments)
 
     def test_a_part_builds_its_own_program(self):
-        self.assertEqual(self.built(parts=["cargo/storage/model"]), {"log test"})
+        self.assertEqual(self.built(parts=["cargo/storage/model"]), {"storage test"})
         self.assertEqual(self.built("lint"), set())
 
     def test_the_first_tier_needs_no_optional_package_or_server(self):
-        self.assertEqual({"interop test", "client lib", "log test"} & self.built(), {"log test"})
+        self.assertEqual({"interop test", "client lib", "storage test"} & self.built(), {"storage test"})
         for each in (entry.declaration for entry in python.entries()):
             self.assertFalse(each.tier is Tier.TEST and (each.postgres or each.mysql or each.needs), each)
+
+    def test_a_tier_runs_cargo_once_for_its_doc_tests_and_a_crate_runs_its_own(self):
+        def doc_parts(command, parts):
+            return [part.name for part in run.select(command, parts, "") if part.doctests_of]
+
+        self.assertEqual(doc_parts("test", []), ["cargo/doc"])
+        self.assertEqual(doc_parts("test", ["cargo/doc"]), ["cargo/doc"])
+        self.assertEqual(doc_parts("test", ["cargo/cdc"]), ["cargo/cdc/doc"])
 
     def test_the_parts_have_different_names(self):
         counts = Counter(names(run.select("full", [], "")))

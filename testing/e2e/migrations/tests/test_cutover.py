@@ -1,6 +1,6 @@
 """Moves a Django application to another database while it writes. No user is a superuser, and Highwater is killed."""
 
-# suite: part=migrations/cutover full
+# suite: part=migrations/cutover full rotates
 
 import json
 import os

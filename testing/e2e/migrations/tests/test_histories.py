@@ -4,8 +4,8 @@ HW_SEED draws other histories. HW_SCALE multiplies their number for each pair of
 """
 
 # suite: part=migrations/histories only=.test_postgres_to_postgres,.test_mysql_to_postgres
-# suite: part=migrations/histories-mysql full
-# suite: part=iceberg/histories only=_to_iceberg full
+# suite: part=migrations/histories-mysql full rotates
+# suite: part=iceberg/histories only=_to_iceberg full rotates
 # suite: part=migrations/histories-oracle only=.test_oracle_ full
 # suite: part=migrations/histories-8.4 only=mysql mysql=8.4 full repeat
 # suite: part=migrations/histories-18 only=.test_postgres_to_postgres postgres=18 full repeat

@@ -3,7 +3,7 @@
 HW_SEED, HW_SCALE and HW_CASES work as in `test_histories`.
 """
 
-# suite: part=migrations/moves full
+# suite: part=migrations/moves full rotates
 # suite: part=migrations/moves-8.4 only=mysql mysql=8.4 full repeat
 
 import os

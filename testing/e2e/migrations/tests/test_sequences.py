@@ -1,6 +1,6 @@
 """Uses the counters of a move's new database. Those of the old one must not give out the same values."""
 
-# suite: part=migrations/sequences full
+# suite: part=migrations/sequences full rotates
 # suite: part=migrations/sequences-8.4 only=mysql mysql=8.4 full repeat
 
 import unittest

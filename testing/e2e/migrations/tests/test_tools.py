@@ -1,7 +1,7 @@
 """Runs real Django and Alembic migrations, forwards and backwards, while an application writes."""
 
 # suite: part=migrations/tools full
-# suite: part=migrations/tools-other-pairs only=.OtherPairs. full
+# suite: part=migrations/tools-other-pairs only=.OtherPairs. full rotates
 
 import itertools
 import os
