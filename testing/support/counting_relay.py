@@ -9,6 +9,8 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from testing.support.relay import Relay, in_background
+
 # The codes of SSLRequest and GSSENCRequest. The server answers each with one byte, and the startup message follows.
 ENCRYPTION_REQUESTS = {80877103, 80877104}
 QUERY, EXECUTE, PARSE, COMMAND_COMPLETE = b"QEPC"
@@ -54,7 +56,7 @@ class Trips:
     answered: int = 0
 
 
-class CountingRelay:
+class CountingRelay(Relay):
     """Counts `trips`, `statements`, `prepares` and `commits`.
 
     Answers are held back for `delay` seconds. Whatever a client sends before an answer reaches it is one trip, so a
@@ -62,13 +64,10 @@ class CountingRelay:
     """
 
     def __init__(self, port: int, delay: float = 0) -> None:
+        super().__init__(port)
         self.delay = delay
         self.counts: Counter[str] = Counter()
         self.lock = threading.Lock()
-        self.listener = socket.create_server(("127.0.0.1", 0))
-        self.port: int = self.listener.getsockname()[1]
-        self.sockets = [self.listener]
-        threading.Thread(target=self._accept, args=(port,), daemon=True).start()
 
     def take(self) -> Counter[str]:
         """Returns the counts, and starts again from zero."""
@@ -76,29 +75,16 @@ class CountingRelay:
             counts, self.counts = self.counts, Counter()
         return counts
 
-    def close(self) -> None:
-        """Ends all connections."""
-        for each in self.sockets:
-            with contextlib.suppress(OSError):
-                each.shutdown(socket.SHUT_RDWR)
-            each.close()
-
     def _count(self, name: str) -> None:
         with self.lock:
             self.counts[name] += 1
 
-    def _accept(self, port: int) -> None:
-        with contextlib.suppress(OSError):
-            while True:
-                client, server = self.listener.accept()[0], socket.create_connection(("127.0.0.1", port))
-                for each in client, server:
-                    each.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                    self.sockets.append(each)
-                trips = Trips()
-                answers: queue.SimpleQueue[tuple[float, int, bytes]] = queue.SimpleQueue()
-                threading.Thread(target=self._send_requests, args=(client, server, trips), daemon=True).start()
-                threading.Thread(target=self._hold_answers, args=(server, answers, trips), daemon=True).start()
-                threading.Thread(target=self._send_answers, args=(client, answers, trips), daemon=True).start()
+    def _serve(self, client: socket.socket, server: socket.socket) -> None:
+        trips = Trips()
+        answers: queue.SimpleQueue[tuple[float, int, bytes]] = queue.SimpleQueue()
+        in_background(self._send_requests, client, server, trips)
+        in_background(self._hold_answers, server, answers, trips)
+        in_background(self._send_answers, client, answers, trips)
 
     def _send_requests(self, client: socket.socket, server: socket.socket, trips: Trips) -> None:
         frames = Frames(from_client=True)

@@ -10,11 +10,11 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from testing.e2e.direct.gate import Gate
 from testing.e2e.iceberg.lake import Lake
 from testing.e2e.migrations import compare, lake_contents
 from testing.e2e.migrations.replication import default_schema, drop
 from testing.e2e.verify.engines import Schema, binary
+from testing.support.gate import Gate
 from testing.support.server import Server
 from testing.support.waiting import wait_until
 

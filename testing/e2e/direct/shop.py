@@ -3,8 +3,8 @@
 import os
 import random
 
-from testing.e2e.direct.gate import marked
 from testing.e2e.direct.pipeline import DirectTest
+from testing.support.gate import marked
 
 ROWS = 800
 # This row of each table has the table's name as a marker. No write changes it, so only a read of the table sends it.

@@ -6,9 +6,9 @@ import contextlib
 import os
 from pathlib import Path
 
-from testing.e2e.direct.gate import marked
 from testing.e2e.direct.pipeline import DirectTest, Pipeline
 from testing.support import iceberg_readers as readers
+from testing.support.gate import marked
 from testing.support.waiting import wait_until
 
 PARTITIONS = 100

@@ -15,11 +15,11 @@ from dataclasses import dataclass, field
 from decimal import Decimal
 
 from testing.e2e.direct import values
-from testing.e2e.direct.gate import marked
 from testing.e2e.direct.pipeline import KINDS, DirectTest, Pipeline
 from testing.e2e.migrations import compare
 from testing.e2e.migrations.replication import default_schema
 from testing.support import iceberg_readers as readers
+from testing.support.gate import marked
 
 ROWS = 90
 MASK_KEY = "the key of this property"

@@ -5,10 +5,10 @@
 import os
 import subprocess
 
-from testing.e2e.direct.gate import marked
 from testing.e2e.direct.pipeline import DirectTest, gated
 from testing.e2e.schema.dumps import dump
 from testing.e2e.verify.engines import TIMEOUT, Schema, binary, postgres_server
+from testing.support.gate import marked
 
 DEFINITIONS = f"""
     CREATE TABLE item (id int PRIMARY KEY, note text); INSERT INTO item VALUES (1, {marked("item")});

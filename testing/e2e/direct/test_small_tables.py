@@ -6,10 +6,10 @@ import contextlib
 import subprocess
 from urllib.parse import urlsplit
 
-from testing.e2e.direct.gate import marked
 from testing.e2e.direct.pipeline import DirectTest, Pipeline
 from testing.e2e.verify.engines import ENVIRONMENT
 from testing.support.counting_relay import CountingRelay
+from testing.support.gate import marked
 from testing.support.waiting import wait_until
 
 # A group has 32 of these tables.

@@ -4,40 +4,31 @@ import contextlib
 import socket
 import threading
 
+from testing.support.relay import Relay, in_background
 
-class StallingRelay:
+
+class StallingRelay(Relay):
     """Holds back the first request that contains `marker` until `release`, even if its sender has died."""
 
     def __init__(self, port: int, marker: bytes) -> None:
+        super().__init__(port)
         self.marker = marker
         self.is_holding = threading.Event()
         self.is_released = threading.Event()
         self.is_answered = threading.Event()
-        self.listener = socket.create_server(("127.0.0.1", 0))
-        self.port: int = self.listener.getsockname()[1]
-        self.sockets = [self.listener]
         self.stalled: socket.socket | None = None
-        threading.Thread(target=self._accept, args=(port,), daemon=True).start()
 
     def release(self) -> None:
         """Sends the request. `is_answered` is set when the store has responded."""
         self.is_released.set()
 
     def close(self) -> None:
-        """Ends all connections."""
-        for each in self.sockets:
-            with contextlib.suppress(OSError):
-                each.shutdown(socket.SHUT_RDWR)
-            each.close()
+        super().close()
         self.release()
 
-    def _accept(self, port: int) -> None:
-        with contextlib.suppress(OSError):
-            while True:
-                client, server = self.listener.accept()[0], socket.create_connection(("127.0.0.1", port))
-                self.sockets += [client, server]
-                threading.Thread(target=self._send_requests, args=(client, server), daemon=True).start()
-                threading.Thread(target=self._send_answers, args=(server, client), daemon=True).start()
+    def _serve(self, client: socket.socket, server: socket.socket) -> None:
+        in_background(self._send_requests, client, server)
+        in_background(self._send_answers, server, client)
 
     def _send_requests(self, client: socket.socket, server: socket.socket) -> None:
         with contextlib.suppress(OSError):

@@ -19,6 +19,7 @@ from testing.e2e.libraries.shop import PATIENCE, opened
 from testing.e2e.libraries.sink import Printer, Sink
 from testing.support import processes
 from testing.support.npm_package import SOURCE
+from testing.support.relay import Relay, in_background
 from testing.support.waiting import wait_until
 
 # The `load` and `handle` that the samples leave to the reader. The log is the effect, so it also holds the position.
@@ -48,21 +49,17 @@ INSERT INTO payments SELECT n / 2, n, repeat('x', 1000) FROM generate_series(0, 
 SELECT setval('payments_id_seq', 1000);"""
 
 
-class StallingProxy:
+class StallingRelay(Relay):
     """Forwards connections to a port. Each stalls after `limit` bytes from that port, until `released` is set."""
 
-    def __init__(self, test, port, limit):
-        self.listener = test.enterContext(socket.create_server(("127.0.0.1", 0)))
-        self.port = self.listener.getsockname()[1]
+    def __init__(self, port, limit):
+        super().__init__(port)
+        self.limit = limit
         self.released = threading.Event()
-        threading.Thread(target=self.accept, args=(port, limit), daemon=True).start()
 
-    def accept(self, port, limit):
-        with suppress(OSError):
-            while True:
-                near, far = self.listener.accept()[0], socket.create_connection(("127.0.0.1", port))
-                for arguments in (near, far, float("inf")), (far, near, limit):
-                    threading.Thread(target=self.forward, args=arguments, daemon=True).start()
+    def _serve(self, client, server):
+        in_background(self.forward, client, server, float("inf"))
+        in_background(self.forward, server, client, self.limit)
 
     def forward(self, source, target, limit):
         with source, suppress(OSError):
@@ -147,7 +144,8 @@ class Programs(unittest.TestCase):
         shop, witness = self.shop, self.printers[0]
         shop.sql(KEYLESS)
         # After the first 256 KiB batch of snapshot rows, and before the end of the 400 kB table.
-        proxy = StallingProxy(self, shop.postgres.port, limit=330_000)
+        proxy = StallingRelay(shop.postgres.port, limit=330_000)
+        self.addCleanup(proxy.close)
         shop.create_connector(proxy.port, {"snapshot.fetch.size": "20"})
         create_stream = ["sh", "-ec", samples(WEBSOCKET_PAGE, "sh")[0]]
         wait_until(

@@ -3,7 +3,6 @@
 A proxy logs in to its database without a password. No real service takes part.
 """
 
-import json
 import select
 import socket
 import ssl
@@ -11,16 +10,15 @@ import struct
 import threading
 from contextlib import suppress
 from datetime import datetime
-from http.server import BaseHTTPRequestHandler
 from socketserver import BaseRequestHandler, ThreadingTCPServer
-from typing import Any
 from unittest import mock
-from urllib.parse import parse_qs, urlsplit
+from urllib.parse import parse_qs
 
 import boto3
 
+from testing.support.aws_credentials import KEY_ID, SECRET_KEY, SESSION_TOKEN
+
 REGION = "eu-west-1"
-KEY_ID, SECRET_KEY, SESSION_TOKEN = "AKIDEXAMPLE", "s3cret/Key+", "to/ken+=" * 150
 CLIENT_SSL = 0x800
 
 
@@ -162,37 +160,3 @@ class MysqlLogin(BaseRequestHandler):
             answer = read_packet(database)
         send_packet(client, 5, answer)
         relay(client, database)
-
-
-class CredentialService(BaseHTTPRequestHandler):
-    """Plays the instance metadata service, a container's agent and the token service. It records each path."""
-
-    server: Any
-
-    def do_GET(self) -> None:
-        keys = {"AccessKeyId": KEY_ID, "SecretAccessKey": SECRET_KEY, "Token": SESSION_TOKEN}
-        is_list = self.path.endswith("/security-credentials/")
-        self.reply("role" if is_list else json.dumps(keys | {"Expiration": "2999-01-01T00:00:00Z"}))
-
-    def do_PUT(self) -> None:
-        self.reply("session")
-
-    def do_POST(self) -> None:
-        if parse_qs(urlsplit(self.path).query)["WebIdentityToken"] != ["identity"]:
-            self.reply("", 403)
-            return
-        fields = {"AccessKeyId": KEY_ID, "SecretAccessKey": SECRET_KEY, "SessionToken": SESSION_TOKEN}
-        fields["Expiration"] = "2999-01-01T00:00:00Z"
-        body = "".join(f"<{name}>{value}</{name}>" for name, value in fields.items())
-        for name in "Credentials", "AssumeRoleWithWebIdentityResult", "Response":
-            body = f"<{name}>{body}</{name}>"
-        self.reply(body)
-
-    def reply(self, body: str, status: int = 200) -> None:
-        self.server.paths.append(self.path)
-        self.send_response(status)
-        self.end_headers()
-        self.wfile.write(body.encode())
-
-    def log_message(self, format: str, *args: Any) -> None:
-        """Keeps the test's output clean."""

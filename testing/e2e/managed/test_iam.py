@@ -12,17 +12,17 @@ import tempfile
 import threading
 import unittest
 from datetime import UTC, datetime
-from http.server import ThreadingHTTPServer
 from pathlib import Path
 from unittest import mock
 from urllib.parse import quote
 
 from testing.e2e.managed import iam_stand_in as aws
 from testing.support import mysql, postgres, processes
+from testing.support.aws_credentials import KEY_ID, SECRET_KEY, SESSION_TOKEN, CredentialService
 from testing.support.server import RestError, Server, build
 from testing.support.waiting import wait_until
 
-SECRET = f"{aws.SECRET_KEY}:{aws.SESSION_TOKEN}"
+SECRET = f"{SECRET_KEY}:{SESSION_TOKEN}"
 ROWS = "SELECT id, note FROM orders ORDER BY id"
 
 
@@ -49,10 +49,8 @@ class Logins:
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         tls.load_cert_chain(self.certificate("rds"), self.files / "rds.key")
         self.gateway = self.serve(aws.Gateway(self.handler, self.database.port, tls))
-        self.service = self.serve(ThreadingHTTPServer(("127.0.0.1", 0), aws.CredentialService))
-        self.service.paths = []
-        self.service_url = f"http://127.0.0.1:{self.service.server_port}"
-        self.role = f"aws.role.arn=role&aws.sts.endpoint={self.service_url}&aws.token.file={self.identity}"
+        self.service = self.serve(CredentialService())
+        self.role = f"aws.role.arn=role&aws.sts.endpoint={self.service.url}&aws.token.file={self.identity}"
 
         self.server = Server(build(), self.folder)
         self.addCleanup(self.server.stop)
@@ -99,8 +97,8 @@ class Logins:
         wait_until("the copy is equal", is_equal, details=lambda: processes.tail_of(self.server.log))
 
     def test_move_and_way_back_get_new_tokens(self):
-        self.start_server(self.database_entry, self.service_url)
-        urls = self.url("old", self.role), self.url("new", f"aws_access_key_id={aws.KEY_ID}", SECRET)
+        self.start_server(self.database_entry, self.service.url)
+        urls = self.url("old", self.role), self.url("new", f"aws_access_key_id={KEY_ID}", SECRET)
         self.highwater("replicate", *urls, "--name", "move", "--schema", "full", "--detach")
         self.highwater("verify", *urls)
 
@@ -121,8 +119,8 @@ class Logins:
         self.assert_no_secret(str(self.server.rest("GET", "/connectors?expand=info&expand=status")))
 
     def test_pipeline_file_allows_its_own_logins(self):
-        source = self.url("old", f"aws.metadata.endpoint={self.service_url}")
-        target = self.url("new", f"aws.container.endpoint={self.service_url}/keys")
+        source = self.url("old", f"aws.metadata.endpoint={self.service.url}")
+        target = self.url("new", f"aws.container.endpoint={self.service.url}/keys")
         file = self.folder / "shop.yaml"
         file.write_text(f"name: shop\nsource:\n  url: {source}\ndestinations:\n  copy:\n    url: {target}\n")
         command = [os.path.abspath(self.server.binary), "run", file, "--http-listen", self.server.http]
@@ -143,12 +141,12 @@ class Logins:
         outside = self.folder / "identity"
         outside.write_text("identity")
         for allowed, token_file, expected in (
-            ([self.service_url], self.identity, f"--allow-url {self.database_entry}"),
-            ([self.database_entry], self.identity, f"--allow-url {self.service_url}"),
-            ([self.database_entry, self.service_url], outside, "worker.allowed_paths"),
+            ([self.service.url], self.identity, f"--allow-url {self.database_entry}"),
+            ([self.database_entry], self.identity, f"--allow-url {self.service.url}"),
+            ([self.database_entry, self.service.url], outside, "worker.allowed_paths"),
         ):
             self.start_server(*allowed)
-            url = self.url("new", f"aws.role.arn=role&aws.sts.endpoint={self.service_url}&aws.token.file={token_file}")
+            url = self.url("new", f"aws.role.arn=role&aws.sts.endpoint={self.service.url}&aws.token.file={token_file}")
             sink = {"connector.class": "SqlSink", "topics": "none", "connection.url": url}
             source = json.loads(self.server.run(["capture", url, "--print"]).stdout)["config"]
             for config in source, sink:
@@ -166,7 +164,7 @@ class Logins:
         self.assertEqual((self.gateway.accepted, self.gateway.rejected), ([], []))
 
     def test_rejected_token_is_explained(self):
-        url = self.url("old", f"aws.access.key.id={aws.KEY_ID}", "s3cret-but-wrong")
+        url = self.url("old", f"aws.access.key.id={KEY_ID}", "s3cret-but-wrong")
         self.assertIn("rds-db:connect", self.highwater("verify", url, url, succeeds=False))
         self.assertEqual(len(self.gateway.rejected), 1)
 

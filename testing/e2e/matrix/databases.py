@@ -6,11 +6,11 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from testing.e2e.direct.gate import Gate
 from testing.e2e.matrix import model, servers
 from testing.e2e.matrix.clock import wait_until
 from testing.e2e.matrix.model import Column, Definition, Model, Table, Write
 from testing.e2e.matrix.workload import CHUNK_ROWS, COLUMNS
+from testing.support.gate import Gate
 
 DATABASE = "shop"
 

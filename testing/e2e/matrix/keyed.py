@@ -5,11 +5,11 @@ from collections import defaultdict
 from collections.abc import Sequence
 from typing import Any
 
-from testing.e2e.direct.gate import Gate
 from testing.e2e.matrix import compare, records
 from testing.e2e.matrix.compare import Check, Fault
 from testing.e2e.matrix.model import Row
 from testing.e2e.matrix.target import QUICK_RETRIES, Allowance, Site, Target
+from testing.support.gate import Gate
 from testing.support.search import Meilisearch
 
 

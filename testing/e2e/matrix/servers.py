@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
-from testing.e2e.direct.gate import Gate
 from testing.support import first_user, mysql, redis, search
+from testing.support.gate import Gate
 from testing.support.http_sink import Receiver
 from testing.support.postgres_source import Cluster
 from testing.support.server import Server, build

@@ -5,8 +5,8 @@
 from unittest import mock
 
 from testing.e2e.pipelines.shop import PASSWORD, ShopTest
-from testing.e2e.recovery.pipeline_case import Relay
 from testing.support.mysql import Database
+from testing.support.relay import SilentRelay
 from testing.support.waiting import wait_until
 
 ROWS = 100
@@ -40,7 +40,7 @@ class FromPostgres(ShopTest):
         self.sql(f"{TABLES}; ALTER TABLE unkeyed REPLICA IDENTITY FULL")
 
     def gated(self, port):
-        self.relay = Relay(port)
+        self.relay = SilentRelay(port)
         self.addCleanup(self.relay.close)
         self.relay.gate = GATE.encode()
         return self.relay.port

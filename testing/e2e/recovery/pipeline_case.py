@@ -1,63 +1,13 @@
-"""A test with a server of its own, and a relay whose connections can fall silent."""
+"""A test with a server of its own."""
 
-import contextlib
 import json
-import socket
 import tempfile
-import threading
 import unittest
 from typing import Any
 
+from testing.support.relay import SilentRelay
 from testing.support.server import Server, build
 from testing.support.waiting import wait_until
-
-
-class Relay:
-    """Forwards connections to a local port."""
-
-    def __init__(self, port: int | str) -> None:
-        self.listener = socket.create_server(("127.0.0.1", 0))
-        self.port = self.listener.getsockname()[1]
-        self.sockets = [self.listener]
-        self.silent: set[socket.socket] = set()
-        # A connection becomes silent when it reaches these bytes.
-        self.gate = b""
-        threading.Thread(target=self._accept, args=(int(port),), daemon=True).start()
-
-    def _accept(self, port: int) -> None:
-        with contextlib.suppress(OSError):
-            while True:
-                near, far = self.listener.accept()[0], socket.create_connection(("127.0.0.1", port))
-                self.sockets += [near, far]
-                for pair in (near, far), (far, near):
-                    threading.Thread(target=self._forward, args=pair, daemon=True).start()
-
-    def _forward(self, source: socket.socket, sink: socket.socket) -> None:
-        with contextlib.suppress(OSError):
-            while (data := source.recv(65536)) and source not in self.silent:
-                if (gate := self.gate) and gate in data:
-                    self.silent.add(source)
-                    data = data[: data.index(gate)]
-                sink.sendall(data)
-        if source not in self.silent:
-            with contextlib.suppress(OSError):
-                sink.shutdown(socket.SHUT_WR)
-
-    def silence(self) -> None:
-        """Makes the present connections pass nothing on, not even their end. New ones work."""
-        self.silent.update(self.sockets)
-
-    def disconnect(self) -> None:
-        """Ends the present connections, also the silent ones."""
-        for each in self.sockets[1:]:
-            with contextlib.suppress(OSError):
-                each.shutdown(socket.SHUT_RDWR)
-
-    def close(self) -> None:
-        for each in self.sockets:
-            with contextlib.suppress(OSError):
-                each.shutdown(socket.SHUT_RDWR)
-            each.close()
 
 
 class PipelineCase(unittest.TestCase):
@@ -76,9 +26,9 @@ class PipelineCase(unittest.TestCase):
         return server
 
     def relay(self, port: int | str) -> int:
-        self.relayed = Relay(port)
+        self.relayed = SilentRelay(port)
         self.addCleanup(self.relayed.close)
-        return int(self.relayed.port)
+        return self.relayed.port
 
     def run_command(self, command: str, exit_code: int = 0) -> str:
         done = self.server.run(command)

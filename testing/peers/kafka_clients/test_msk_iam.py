@@ -3,7 +3,6 @@
 # suite: part=apache-oauth full
 
 import base64
-import json
 import ssl
 import struct
 import subprocess
@@ -11,17 +10,17 @@ import tempfile
 import threading
 import unittest
 from contextlib import suppress
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from socketserver import StreamRequestHandler, ThreadingTCPServer
 from urllib.parse import parse_qs, urlsplit
 
+from testing.support.aws_credentials import KEY_ID, SECRET_KEY, SESSION_TOKEN, CredentialService
 from testing.support.kafka import Running
 from testing.support.packages import python_with, run
 from testing.support.server import Server, build
 
 METADATA, HANDSHAKE, API_VERSIONS, AUTHENTICATE = 3, 17, 18, 36
-KEYS = {"AccessKeyId": "AKIDEXAMPLE", "SecretAccessKey": "s3cret", "Token": "to/ken+="}
+KEYS = {"access.key.id": KEY_ID, "secret.access.key": SECRET_KEY, "session.token": SESSION_TOKEN}
 
 AWS_SIGNER = """
 import datetime, sys
@@ -65,38 +64,6 @@ class Broker(StreamRequestHandler):
         return struct.pack(">hhiq", 0, -1, 0, 0)
 
 
-class CredentialService(BaseHTTPRequestHandler):
-    """Plays the instance metadata service, a container's agent and the token service."""
-
-    def do_GET(self):
-        if self.path.endswith("/security-credentials/"):
-            self.reply(200, "role")
-        else:
-            self.reply(200, json.dumps(KEYS | {"Expiration": "2999-01-01T00:00:00Z"}))
-
-    def do_PUT(self):
-        self.reply(200, "session")
-
-    def do_POST(self):
-        query = parse_qs(urlsplit(self.path).query)
-        if (query["WebIdentityToken"], query["RoleSessionName"]) != (["identity"], ["highwater"]):
-            self.reply(403, self.path)
-            return
-        fields = KEYS | {"SessionToken": KEYS["Token"], "Expiration": "2999-01-01T00:00:00Z"}
-        body = "".join(f"<{name}>{value}</{name}>" for name, value in fields.items())
-        for name in "Credentials", "AssumeRoleWithWebIdentityResult", "Response":
-            body = f"<{name}>{body}</{name}>"
-        self.reply(200, body)
-
-    def reply(self, status, body):
-        self.send_response(status)
-        self.end_headers()
-        self.wfile.write(body.encode())
-
-    def log_message(self, *_):
-        pass
-
-
 class IamLogin(unittest.TestCase):
     def setUp(self):
         self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
@@ -111,13 +78,13 @@ class IamLogin(unittest.TestCase):
         self.broker = ThreadingTCPServer(("127.0.0.1", 0), Broker)
         self.broker.socket = context.wrap_socket(self.broker.socket, server_side=True)
         self.broker.tokens = []
-        service = ThreadingHTTPServer(("127.0.0.1", 0), CredentialService)
+        service = CredentialService()
         for server in self.broker, service:
             self.enterContext(server)
             threading.Thread(target=server.serve_forever).start()
             self.addCleanup(server.shutdown)
 
-        self.url = f"http://127.0.0.1:{service.server_port}"
+        self.url = service.url
         self.identity = self.folder / "identity"
         self.identity.write_text("identity")
         self.role = {"role.arn": "role", "sts.endpoint": self.url, "token.file": self.identity}
@@ -137,7 +104,7 @@ class IamLogin(unittest.TestCase):
     def test_token_equals_that_of_the_aws_signer(self):
         python = python_with(["aws-msk-iam-sasl-signer-python==1.0.2"])
         for settings in (
-            dict(zip(["access.key.id", "secret.access.key", "session.token"], KEYS.values(), strict=True)),
+            KEYS,
             {"metadata.endpoint": self.url},
             {"container.endpoint": f"{self.url}/keys"},
             {"container.endpoint": f"{self.url}/keys", "token.file": self.identity},

@@ -6,6 +6,8 @@ import socket
 import threading
 from collections import Counter
 
+from testing.support.relay import Relay, end, in_background
+
 # A value such as `<<orders>>` is a marker.
 MARKER = re.compile(rb"<<(\w{1,30})>>")
 LONGEST_MARKER = 34
@@ -18,21 +20,17 @@ def marked(name: str) -> str:
     return f"'<<{name}>>'"
 
 
-class Gate:
+class Gate(Relay):
     """Counts the markers in both directions in `seen`."""
 
     def __init__(self, server_port: int) -> None:
+        super().__init__(server_port)
         self.seen: Counter[str] = Counter()
         self.is_holding = False
-        self._server_port = server_port
         self._held_marker = ""
         self._is_down = False
         self._released = threading.Event()
         self._lock = threading.Lock()
-        self._sockets: list[socket.socket] = []
-        self._listener = socket.create_server(("127.0.0.1", 0))
-        self.port: int = self._listener.getsockname()[1]
-        threading.Thread(target=self._accept, daemon=True).start()
 
     def hold_at(self, marker: str) -> None:
         """Stops each connection just before this marker, until `release`. Connections held earlier continue."""
@@ -52,39 +50,25 @@ class Gate:
         """Ends all connections, and every new one until `release`."""
         with self._lock:
             self._is_down = True
-            sockets, self._sockets = self._sockets, []
+            sockets, self.sockets = self.sockets, []
         end(*sockets)
 
     def close(self) -> None:
         self.go_down()
         self._released.set()
-        end(self._listener)
+        super().close()
 
-    def _accept(self) -> None:
-        with contextlib.suppress(OSError):
-            while True:
-                client = self._listener.accept()[0]
-                # One failed connection must not end this loop, or each later one would wait for ever.
-                try:
-                    self._relay(client)
-                except OSError:
-                    end(client)
-
-    def _relay(self, client: socket.socket) -> None:
+    def _connect(self, client: socket.socket) -> None:
         with self._lock:
             if self._is_down:
                 end(client)
-                return
-            server = socket.create_connection(("127.0.0.1", self._server_port))
-            self._sockets += [client, server]
+            else:
+                super()._connect(client)
 
-        # The first thread closes both sockets if the client has already left.
-        for each in client, server:
-            each.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-
+    def _serve(self, client: socket.socket, server: socket.socket) -> None:
         is_replica = threading.Event()
-        for sender, receiver in (client, server), (server, client):
-            threading.Thread(target=self._pass_on, args=(sender, receiver, is_replica), daemon=True).start()
+        in_background(self._pass_on, client, server, is_replica)
+        in_background(self._pass_on, server, client, is_replica)
 
     def _pass_on(self, sender: socket.socket, receiver: socket.socket, is_replica: threading.Event) -> None:
         tail = b""
@@ -114,10 +98,3 @@ class Gate:
                 return None
             self.is_holding = True
             return self._released
-
-
-def end(*sockets: socket.socket) -> None:
-    for each in sockets:
-        with contextlib.suppress(OSError):
-            each.shutdown(socket.SHUT_RDWR)
-        each.close()
