@@ -95,7 +95,7 @@ class Long(LakeTest):
         def count_files():
             return len(readers.describe(self.table("t"))["files"])
 
-        wait_until("no partition has a second file", lambda: count_files() == 365, 120, 5, count_files)
+        wait_until("no partition has a second file", lambda: count_files() == 365, every=5, details=count_files)
         self.assertEqual(self.column("t", "id", "n = 1"), list(range(1, 366)))
         self.verify()
 

@@ -246,7 +246,7 @@ class Forks(unittest.TestCase):
                     workers.add(int(answer.read().split()[0]))
                 return len(workers) == 2
 
-            wait_until("both workers have the row", have_both_answered, 60, 0.01, (folder / "log").read_text)
+            wait_until("both workers have the row", have_both_answered, every=0.01, details=(folder / "log").read_text)
             return workers
 
         first = current_workers()

@@ -174,4 +174,4 @@ class StoredConnectors(FeatureTest):
         def output():
             return self.server.run(arguments).stdout
 
-        wait_until(f"{arguments} says {text}", lambda: text in output(), 60, 0.3, output)
+        wait_until(f"{arguments} says {text}", lambda: text in output(), every=0.3, details=output)

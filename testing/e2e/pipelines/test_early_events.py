@@ -51,7 +51,7 @@ class FromPostgres(ShopTest):
         destinations = {"sink": self.login("copy"), "hook": {"url": self.receiver.origin, "mode": "events"}}
         self.write(destinations, url=self.source, settings={self.step: "1"} | settings)
         self.apply()
-        wait_until("rows have arrived", lambda: self.relay.silent and self.rows(self.big), 120, 0.2)
+        wait_until("rows have arrived", lambda: self.relay.silent and self.rows(self.big), every=0.2)
         self.server.kill()
         self.relay.gate = b""
         self.relay.disconnect()
@@ -67,7 +67,7 @@ class FromPostgres(ShopTest):
             by_offset = {int(record["offset"]): record["value"]["op"] for record in self.receiver.accepted()}
             return "".join(by_offset[offset] for offset in sorted(by_offset))
 
-        wait_until("the changes arrive", lambda: operations() == "cududc", 60, 0.2, self.sent)
+        wait_until("the changes arrive", lambda: operations() == "cududc", every=0.2, details=self.sent)
         self.assertNotIn("first snapshot", self.server.run(["status"]).stdout)
         self.assertNotIn("need.events", self.export_has_empty_plan())
 
@@ -83,7 +83,7 @@ class FromPostgres(ShopTest):
         self.change("INSERT INTO later VALUES (3, 'early')")
         self.highwater(*command)
 
-        wait_until("the change arrives", lambda: '"early"' in self.sent(), 60, 0.2, self.sent)
+        wait_until("the change arrives", lambda: '"early"' in self.sent(), every=0.2, details=self.sent)
         self.assertEqual(self.server.rest("GET", "/connectors/shop/config")["consumers.need.events"], "true")
 
     def test_merged_changes_are_reported(self):
@@ -92,7 +92,7 @@ class FromPostgres(ShopTest):
         def status():
             return self.server.run(["status"]).stdout
 
-        wait_until("the status warns", lambda: "time of its first snapshot" in status(), 60, 0.5, status)
+        wait_until("the status warns", lambda: "time of its first snapshot" in status(), every=0.5, details=status)
 
 
 class FromMySql(FromPostgres):

@@ -33,7 +33,7 @@ class FirstCopy(ShopTest):
 
     def at_gate(self, database):
         sleeps = f"SELECT 1 FROM pg_stat_activity WHERE datname = '{database}' AND wait_event = 'PgSleep'"
-        wait_until("a statement waits at the gate", lambda: self.sql(sleeps), 120, 0.1, self.log)
+        wait_until("a statement waits at the gate", lambda: self.sql(sleeps), every=0.1, details=self.log)
 
     def open_gate(self, database):
         self.sql("SELECT nextval('gate')", database)
@@ -79,7 +79,7 @@ class FirstCopy(ShopTest):
         def has_rows():
             return self.digest("events", "copy")[:1] not in ("", "0")
 
-        wait_until("rows have arrived", has_rows, 120, 0.05, self.log)
+        wait_until("rows have arrived", has_rows, every=0.05, details=self.log)
 
     def test_a_table_in_page_order_starts_again_and_loses_deleted_rows(self):
         self.start_in_page_order()
@@ -132,7 +132,7 @@ class FirstCopy(ShopTest):
         self.serve()
         self.apply("--recover", "--yes", "--reveal-missing")
         self.sql("INSERT INTO orders VALUES (2, 'new order')")
-        wait_until("the row arrives", lambda: "new order" in self.sent(), 60, 0.2, self.log)
+        wait_until("the row arrives", lambda: "new order" in self.sent(), every=0.2, details=self.log)
         self.assertIn("changes of public.events were lost", self.sent())
         self.expect_equal()
 
@@ -166,7 +166,9 @@ class FirstCopy(ShopTest):
         self.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE wait_event = 'PgSleep'")
         self.open_gate("copy")
         self.expect_equal()
-        wait_until("the copy is confirmed", lambda: "copied public.events directly" in self.log(), 60, 0.2, self.log)
+        wait_until(
+            "the copy is confirmed", lambda: "copied public.events directly" in self.log(), every=0.2, details=self.log
+        )
 
     def test_a_kill_before_the_key_is_built_ends_with_the_key_and_equal_rows(self):
         self.sql(
@@ -274,12 +276,12 @@ class FirstCopy(ShopTest):
         self.write({"replica": self.login("copy"), "other": self.login("other")})
         self.apply()
         wait_until("the sink is left behind", lambda: "has missed the direct" in self.log(), 180, 0.5, self.log)
-        wait_until("the other sink follows", lambda: self.state_of_events("shop-other") == "following", 120, 0.5)
+        wait_until("the other sink follows", lambda: self.state_of_events("shop-other") == "following", every=0.5)
         self.assertIn(self.state_of_events("shop-replica"), ["waiting", "copying"])
 
         self.open_gate("copy")
         self.assertIn("replica: equal", self.highwater("pipeline", "verify"))
-        wait_until("the sink follows", lambda: self.state_of_events("shop-replica") == "following", 120, 0.5)
+        wait_until("the sink follows", lambda: self.state_of_events("shop-replica") == "following", every=0.5)
 
     def test_a_table_with_rows_takes_the_trail_and_other_types_are_converted(self):
         self.sql("CREATE TABLE prices AS SELECT n AS id, n * 0.125 AS price, pad FROM events WHERE n < 3000")

@@ -41,7 +41,7 @@ class ForeignLakeTables(ShopTest):
         self.highwater("pipeline", "verify", "shop", "--recheck=0s")
 
         self.sql(migration)
-        wait_until("the table is stopped", lambda: reason in self.status(), 60, 0.2, self.status)
+        wait_until("the table is stopped", lambda: reason in self.status(), every=0.2, details=self.status)
         self.assertIn("iceberg.table.public.notes.name", self.status())
         self.sql("TRUNCATE notes; INSERT INTO notes VALUES (2, 'later'); UPDATE salaries SET amount = 'raised'")
 

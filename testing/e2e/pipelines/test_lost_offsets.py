@@ -44,7 +44,7 @@ class LostOffsets(ShopTest):
         self.assertEqual(self.severities(), ["error"])
 
         self.highwater("connector", "resume", "shop")
-        wait_until("the error is a note", lambda: self.severities() == ["note"], 60, 1, self.details)
+        wait_until("the error is a note", lambda: self.severities() == ["note"], every=1, details=self.details)
 
     def details(self):
         return self.server.run(["status"]).stdout + self.server.run(["doctor"]).stdout

@@ -174,7 +174,9 @@ class BetweenPostgres(MoveTest):
             values = [record["value"] for record in self.receiver.accepted()]
             return sorted(it["after"]["id"] for it in values if it["op"] == "c" and it["source"]["table"] == "orders")
 
-        wait_until("the webhook has the orders", lambda: set(orders()) >= set(self.written), 120, 0.2, self.sent)
+        wait_until(
+            "the webhook has the orders", lambda: set(orders()) >= set(self.written), every=0.2, details=self.sent
+        )
         self.assertEqual(orders(), self.written)
         self.assert_equal_copies()
 
@@ -239,7 +241,7 @@ class BetweenPostgres(MoveTest):
         self.old.run("INSERT INTO customers VALUES (2, 'Bob', 'CARD-2')", "shop")
 
         self.expect("shop.customers" if self.scheme == "mysql" else "customers", "1|Ada\n2|Bob")
-        wait_until("the webhook has the customer", lambda: '"Bob"' in self.sent(), 120)
+        wait_until("the webhook has the customer", lambda: '"Bob"' in self.sent())
         self.assertNotIn("CARD", self.sent() + events_until(self.server, "shop-app", '"Bob"'))
 
     def test_nothing_returns_if_a_hidden_column_has_left_its_name_to_another(self) -> None:
@@ -270,7 +272,7 @@ class BetweenPostgres(MoveTest):
 
         resumed = self.highwater("stream", "tail", "shop-app", f"--begin={position}", "--count=1", "--output=json")
         self.assertIn('"Cy"', resumed)
-        wait_until("the webhook has the customer", lambda: '"Cy"' in self.sent(), 120)
+        wait_until("the webhook has the customer", lambda: '"Cy"' in self.sent())
         self.assertNotIn("CARD", resumed + self.sent())
         self.assertEqual(self.trail("SALARY-"), [])
 

@@ -56,13 +56,20 @@ class Outbox(BusTest):
         def details() -> str:
             return f"{self.payloads()} {self.published()} {self.server.run(['status']).stdout}"
 
-        wait_until("the events arrive", lambda: self.payloads() == expected == self.published(), 60, 0.2, details)
+        wait_until(
+            "the events arrive", lambda: self.payloads() == expected == self.published(), every=0.2, details=details
+        )
 
     def both_warn(self, text: str) -> None:
         def statuses() -> list[str]:
             return [str(self.server.rest("GET", f"/connectors/shop-{name}/status")) for name in ("billing", "bus")]
 
-        wait_until(f"both have {text}", lambda: all(text in it for it in statuses()), 60, 0.2, lambda: str(statuses()))
+        wait_until(
+            f"both have {text}",
+            lambda: all(text in it for it in statuses()),
+            every=0.2,
+            details=lambda: str(statuses()),
+        )
 
     def test_the_recipe_delivers_only_payloads_in_order(self) -> None:
         text = self.recipe()
@@ -136,7 +143,7 @@ class Outbox(BusTest):
             self.sql(emit(2))
             return {"n": 2} in arrived()
 
-        wait_until("a new message arrives", gets_a_new_message, 60, 0.5)
+        wait_until("a new message arrives", gets_a_new_message, every=0.5)
         self.assertNotIn({"n": 1}, arrived())
 
     def test_a_rejected_event_holds_only_the_outbox(self) -> None:
@@ -155,7 +162,7 @@ class Outbox(BusTest):
         self.assertEqual(self.published(), [{"n": 1}])
 
         self.bus.run(f"highwater topic set {TOPIC} max.message.bytes=100000").check_returncode()
-        wait_until("the outbox continues", lambda: len(self.published()) >= 3, 60, 0.2, self.status)
+        wait_until("the outbox continues", lambda: len(self.published()) >= 3, every=0.2, details=self.status)
         self.assertEqual([event["n"] for event in self.published()], [1, 2, 3])
         self.assertEqual(len(self.records("orders")), 2)
 

@@ -81,7 +81,7 @@ class ShapePlans(UnattendedTest):
             found = self.definitions()
             return all(it in found for it in wanted) and not re.search(without, found)
 
-        wait_until("the schema is complete", is_complete, 90, 0.5, self.definitions)
+        wait_until("the schema is complete", is_complete, every=0.5, details=self.definitions)
 
     def test_a_mistake_has_its_line_and_changes_nothing(self) -> None:
         self.sql(TABLES)
@@ -155,7 +155,7 @@ class ShapePlans(UnattendedTest):
             return str(database.run(shown, "copy"))
 
         wanted = ["`people` (`login`)", "`amount` > 0", "`by_total` (`amount`)"]
-        wait_until("the schema is complete", lambda: all(it in content() for it in wanted), 60, 0.5, content)
+        wait_until("the schema is complete", lambda: all(it in content() for it in wanted), every=0.5, details=content)
         self.assertNotRegex(content(), "SECRET|CONSTRAINT `of_sale`")
 
     def test_a_changed_rule_rebuilds_only_its_destination(self) -> None:

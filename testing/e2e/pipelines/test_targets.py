@@ -43,7 +43,7 @@ class TargetTest(LakeTest):
         return self.server.run(["pipeline", "show", self.name]).stdout
 
     def wait(self, what, condition):
-        wait_until(what, condition, 150, 0.3, lambda: self.show() + self.server.run(["status"]).stdout)
+        wait_until(what, condition, every=0.3, details=lambda: self.show() + self.server.run(["status"]).stdout)
 
     def settle(self):
         self.wait("the schema is finished", lambda: "running" in (text := self.show()) and "The schema" not in text)

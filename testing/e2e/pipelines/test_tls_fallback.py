@@ -42,13 +42,17 @@ class Fallback(ShopTest):
 
         self.apply()
         self.expect("orders", "1|old order")
-        wait_until("both ends warn", lambda: all(it in self.status() for it in WARNINGS), 60, 0.5, self.status)
+        wait_until(
+            "both ends warn", lambda: all(it in self.status() for it in WARNINGS), every=0.5, details=self.status
+        )
         self.assertEqual(self.cluster.run(ENCRYPTION), "false")
 
         self.configure(ssl_ciphers="HIGH")
         for connector in self.server.rest("GET", "/connectors"):
             self.highwater("connector", "restart", connector)
-        wait_until("every session is encrypted", lambda: self.cluster.run(ENCRYPTION) == "true", 120, 0.5, self.status)
+        wait_until(
+            "every session is encrypted", lambda: self.cluster.run(ENCRYPTION) == "true", every=0.5, details=self.status
+        )
         self.sql("INSERT INTO orders VALUES (2, 'new order')")
         self.expect("orders", "1|old order\n2|new order")
-        wait_until("the warnings end", lambda: "not encrypted" not in self.status(), 60, 0.5, self.status)
+        wait_until("the warnings end", lambda: "not encrypted" not in self.status(), every=0.5, details=self.status)

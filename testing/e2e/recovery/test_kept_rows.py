@@ -155,7 +155,7 @@ class Postgres(GapTests, Case):
         self.sql("DELETE FROM orders WHERE id > 150")
         self.highwater("snapshot", "shop", "orders", "--wait")
         self.highwater("topic", "set", "shop", "retention.ms=1")
-        wait_until("retention deletes it", lambda: "order" not in self.highwater("topic", "read", "shop"), 120)
+        wait_until("retention deletes it", lambda: "order" not in self.highwater("topic", "read", "shop"))
         self.highwater("topic", "set", "shop", "retention.ms=-1")
         self.server.rest("PUT", f"/connectors/{SINK}/resume")
         self.await_fact("rows_kept", "150")

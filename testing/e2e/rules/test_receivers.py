@@ -38,7 +38,7 @@ class Receivers(ShopTest):
         def status():
             return json.dumps(self.server.rest("GET", f"/connectors/{name}/status"))
 
-        wait_until(f"{name} reports {text}", lambda: text in status(), 60, 0.2, status)
+        wait_until(f"{name} reports {text}", lambda: text in status(), every=0.2, details=status)
 
     def test_a_copy_needs_old_rows_at_creation_and_later(self):
         self.sql("""ALTER TABLE orders REPLICA IDENTITY FULL, ADD body text, ALTER body SET STORAGE EXTERNAL;

@@ -18,7 +18,7 @@ class HeldJournal(stock.Case):
         self.server.stop()
         self.serve()
         self.write("i", comments="fence")
-        wait_until("the status names the field", lambda: "incident.u_notes" in self.highwater("status"), 60, 0.5)
+        wait_until("the status names the field", lambda: "incident.u_notes" in self.highwater("status"), every=0.5)
         self.assertEqual(self.entries(), ["comment", "fence"])
 
         self.apply(copy, tables=["incident", stock.JOURNAL])

@@ -42,7 +42,7 @@ class Served(unittest.TestCase):
             lines = subprocess.run(kcat, capture_output=True, text=True, timeout=60, check=False).stdout.splitlines()
             return len(lines) >= least and lines
 
-        return wait_until(f"{topic} has {least} records", read, 90)
+        return wait_until(f"{topic} has {least} records", read)
 
     def file(self, name, text):
         Path(self.folder, name).write_text(text, encoding="utf-8")
@@ -58,7 +58,7 @@ class Served(unittest.TestCase):
         self.assertEqual([len(self.values(table, 50)) for table in TABLES], [50, 50, 50])
         self.assertEqual(self.highwater("connector", "stop", "itsm").returncode, 0)
         move = ["offsets", "set", "itsm", "--partition", "table=problem", "--reason", "again", "timestamp=2020-01-01 00:00:00"]
-        wait_until("it has stopped and takes the position", lambda: self.highwater(*move).returncode == 0, 60)
+        wait_until("it has stopped and takes the position", lambda: self.highwater(*move).returncode == 0)
         self.put(config | {"tasks.max": "3"})
         self.server.rest("PUT", "/connectors/itsm/resume")
         for table in TABLES:
@@ -72,7 +72,7 @@ class Served(unittest.TestCase):
         self.values("problem", 50)
         self.instance.steer("switches", {"forbidden_tables": ["problem"]})
         show = lambda: self.highwater("connector", "show", "itsm").stdout
-        wait_until("it fails", lambda: "FAILED" in show(), 90)
+        wait_until("it fails", lambda: "FAILED" in show())
         self.assertIn("table problem (alias problem)", show())
         self.assertNotIn(PASSWORD, show() + Path(self.server.log).read_text(encoding="utf-8"))
 
@@ -105,13 +105,13 @@ class Served(unittest.TestCase):
         self.instance.steer("faults", [{"fault": {"status": 425}, "on": "PATCH", "skip": 3, "times": 10**6}])
         own = {"topics": "problem", "snow.sink.table": "problem", "snow.retry.max.attempts": "1", "errors.retry.timeout": "500"}
         self.put(self.instance.connector("sink") | own, "back")
-        wait_until("it fails", lambda: "FAILED" in self.highwater("connector", "show", "back").stdout, 90)
+        wait_until("it fails", lambda: "FAILED" in self.highwater("connector", "show", "back").stdout)
         self.assertEqual(self.server.rest("GET", "/connectors/back/offsets")["offsets"][0]["offset"], {"kafka_offset": 3})
 
     def test_a_table_without_an_offset_is_named_by_a_part_of_its_partition(self):
         self.server.rest("POST", "/connectors", {"name": "itsm", "config": self.instance.source(TABLES), "initial_state": "STOPPED"})
         move = ["offsets", "set", "itsm", "--partition", "table=problem", "--allow-skip", "timestamp=2020-01-01 00:00:00"]
-        wait_until("it is taken", lambda: self.highwater(*move).returncode == 0, 30)
+        wait_until("it is taken", lambda: self.highwater(*move).returncode == 0)
         self.assertEqual(len(self.server.rest("GET", "/connectors/itsm/offsets")["offsets"][0]["partition"]), 4)
 
     def test_a_translated_source_runs_and_the_check_finds_what_is_missing(self):

@@ -129,4 +129,4 @@ class Quirks(Simulated):
         self.instance.steer("faults", [{"fault": {"cut_and_done_later": 300}, "on": "POST", "times": 1}])
         with self.assertRaises((OSError, http.client.HTTPException)):
             self.instance.ask("POST", "/api/now/table/incident", {"number": "INC1"})
-        wait_until("it is done", lambda: self.listed(query="number=INC1")[1]["result"], 60)
+        wait_until("it is done", lambda: self.listed(query="number=INC1")[1]["result"])

@@ -186,7 +186,7 @@ class ShapedCopies(ShopTest):
         def audit() -> Any:
             return self.server.rest("GET", "/highwater/v1/connectors/shop-staging/overview").get("audit") or {}
 
-        wait_until(f"the audit has one {state} table", lambda: audit().get(state) == 1, 90, 0.5, audit)
+        wait_until(f"the audit has one {state} table", lambda: audit().get(state) == 1, every=0.5, details=audit)
 
 
 def select(columns: list[str], table: str) -> str:

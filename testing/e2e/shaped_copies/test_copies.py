@@ -68,7 +68,7 @@ class Orders(ShapedCopies):
         self.orders.names |= {"region": "area", "email": "mail"}
         self.edit()
         self.check()
-        wait_until("no warning remains", lambda: "its rules" not in self.status(), 60, 0.5, self.status)
+        wait_until("no warning remains", lambda: "its rules" not in self.status(), every=0.5, details=self.status)
 
     def test_a_table_without_matching_rows_follows_its_names(self) -> None:
         self.start(has_lake=False)
@@ -139,7 +139,7 @@ class Orders(ShapedCopies):
 
         self.repair()
         self.check()
-        wait_until("the warning ends", lambda: "its rules" not in self.status(), 60, 0.5, self.status)
+        wait_until("the warning ends", lambda: "its rules" not in self.status(), every=0.5, details=self.status)
 
     def test_a_dead_letter_has_no_original_value(self) -> None:
         self.start(has_lake=False)
@@ -151,7 +151,7 @@ class Orders(ShapedCopies):
         def letters() -> str:
             return self.server.run(f"kcat -C -e -b {self.server.kafka} -t dead -f '%k %s %h'").stdout
 
-        wait_until("the row is a dead letter", lambda: "rejected" in letters(), 60, 0.5, self.status)
+        wait_until("the row is a dead letter", lambda: "rejected" in letters(), every=0.5, details=self.status)
         self.assertNotIn("PRIVATE", letters())
 
 
@@ -203,7 +203,7 @@ class Structures(ShapedCopies):
         self.begin(schema, Rules.of("accounts", "id number"))
         self.check()
         unique = "SELECT 1 FROM pg_indexes WHERE indexname = 'accounts_number_key'"
-        wait_until("the copy has the index", lambda: self.sql(unique, "copy"), 60, 0.5, self.status)
+        wait_until("the copy has the index", lambda: self.sql(unique, "copy"), every=0.5, details=self.status)
 
         self.rules[0].masks = {"id": "hash"}
         self.edit()

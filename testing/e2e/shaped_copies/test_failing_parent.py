@@ -36,11 +36,11 @@ class FailingParent(ShapedCopies, BusTest):
         }
         self.write(destinations, url=f"mysql://app@127.0.0.1:{self.maria.port}/shop")
         self.apply("--yes")
-        wait_until("the webhook has the first rows", lambda: self.sent().count("snapshot_end") >= 2, 60)
+        wait_until("the webhook has the first rows", lambda: self.sent().count("snapshot_end") >= 2)
 
         self.change("DELETE FROM users WHERE tenant = 2; INSERT INTO users VALUES ('latest', 1)")
         for database in "copy", "other":
-            wait_until(f"{database} has the last row", lambda it=database: "latest" in self.logins(it), 60, 0.5)
+            wait_until(f"{database} has the last row", lambda it=database: "latest" in self.logins(it), every=0.5)
             self.assertEqual(self.logins(database), ["latest", "own"])
         self.assertEqual(self.sql("SELECT id FROM shop.visits", "copy"), "1")
 
@@ -59,7 +59,9 @@ class FailingParent(ShapedCopies, BusTest):
         self.change("INSERT INTO users VALUES ('STRANGER-2', 2)")
         ends = self.sent().count("snapshot_end")
         self.highwater("snapshot", "shop", "shop.users")
-        wait_until("the table is read again", lambda: self.sent().count("snapshot_end") > ends, 60, 0.5, self.status)
+        wait_until(
+            "the table is read again", lambda: self.sent().count("snapshot_end") > ends, every=0.5, details=self.status
+        )
         self.assertNotIn("STRANGER", self.sent())
 
     def test_a_topic_gets_neither_a_delete_nor_a_tombstone(self) -> None:
@@ -69,10 +71,12 @@ class FailingParent(ShapedCopies, BusTest):
         self.start_bus()
         self.write({"bus": self.destination() | RULES}, url=f"mysql://app@127.0.0.1:{self.maria.port}/shop")
         self.apply("--yes")
-        wait_until("the topic has the first row", lambda: self.records("users"), 60, 0.5, self.status)
+        wait_until("the topic has the first row", lambda: self.records("users"), every=0.5, details=self.status)
 
         self.change("DELETE FROM users WHERE tenant = 2; INSERT INTO users VALUES ('latest', 1)")
-        wait_until("the topic has the last row", lambda: "latest" in str(self.records("users")), 60, 0.5, self.status)
+        wait_until(
+            "the topic has the last row", lambda: "latest" in str(self.records("users")), every=0.5, details=self.status
+        )
         self.assertNotRegex(str(self.records("users")), "STRANGER|guest")
 
     def logins(self, database: str) -> list[str]:

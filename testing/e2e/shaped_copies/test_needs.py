@@ -131,24 +131,24 @@ class Needs(ShapedCopies):
 
         self.write({"search": search | {"where": {"orders": "note <> 'hidden'"}}})
         self.apply("--yes")
-        wait_until("the receiver has both rows", lambda: {"1", "2"} <= set(keys("PUT")), 60)
+        wait_until("the receiver has both rows", lambda: {"1", "2"} <= set(keys("PUT")))
 
         self.write({"search": search | {"where": {"orders": "note = 'old order'"}}})
         self.apply("--yes")
-        wait_until("the row that no longer passes is deleted", lambda: keys("DELETE"), 60)
+        wait_until("the row that no longer passes is deleted", lambda: keys("DELETE"))
         self.shows("sent no deletes")
 
         self.sql("INSERT INTO orders VALUES (4, 'wide')")
         self.highwater("snapshot", "shop", "public.orders", "--wait")
         self.sql("INSERT INTO orders VALUES (5, 'old order')")
-        wait_until("the receiver has the last row", lambda: "5" in keys("PUT"), 60)
+        wait_until("the receiver has the last row", lambda: "5" in keys("PUT"))
         self.assertEqual(set(keys("DELETE")), {"2"})
 
     def search(self, table: str) -> dict[str, Any]:
         return {"url": self.receiver.origin, "mode": "copy", "settings": REPLACING, "tables": [table]}
 
     def first_document(self) -> Any:
-        puts = wait_until("a document arrives", lambda: [it for it in self.receiver.requests if it.method == "PUT"], 90)
+        puts = wait_until("a document arrives", lambda: [it for it in self.receiver.requests if it.method == "PUT"])
         return json.loads(puts[0].body)
 
     def add_partial_change(self, name: str) -> None:

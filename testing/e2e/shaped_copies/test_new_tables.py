@@ -119,14 +119,14 @@ class NewTables(ShopTest):
         def warns() -> bool:
             return "old rows of public.notes" in " ".join(self.server.run(["status"]).stdout.split())
 
-        wait_until("the status warns", warns, 60, 0.5)
+        wait_until("the status warns", warns, every=0.5)
         self.assertRegex(self.apply("--yes", code=3), r'notes"? REPLICA IDENTITY FULL')
 
         self.apply("--yes", "--set-replica-identity")
         self.highwater("snapshot", "shop", "public.notes")
         self.sql("UPDATE notes SET body = 'again'")
         wait_until("the webhook continues", lambda: "again" in self.sent())
-        wait_until("the warnings end", lambda: not warns(), 60, 0.5)
+        wait_until("the warnings end", lambda: not warns(), every=0.5)
         self.assertNotRegex(self.sent(), r"\b424242\b")
 
     def test_a_rebuilt_table_shows_no_other_key_and_stays_stopped_after_a_restart(self) -> None:
@@ -149,13 +149,13 @@ class NewTables(ShopTest):
         self.serve()
         self.fence(3)
         statement = 'ALTER TABLE "public"."notes" REPLICA IDENTITY FULL'
-        wait_until("the webhook still has the remedy", lambda: statement in state(), 60, 0.5, state)
+        wait_until("the webhook still has the remedy", lambda: statement in state(), every=0.5, details=state)
 
         self.sql(statement)
         self.highwater("snapshot", "shop", "public.notes")
         self.sql("UPDATE notes SET body = 'again'")
         wait_until("the webhook continues", lambda: "again" in self.sent())
-        wait_until("the warning ends", lambda: statement not in state(), 60, 0.5, state)
+        wait_until("the warning ends", lambda: statement not in state(), every=0.5, details=state)
         self.assertNotRegex(self.sent(), r"\b424242\b")
 
     def test_the_warning_about_a_sent_column_can_be_acknowledged(self) -> None:

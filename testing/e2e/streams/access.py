@@ -34,7 +34,7 @@ class Granted(unittest.TestCase):
         self.user("token", "reader", "--to-file", str(file := self.server.folder / "token"))
         login = {"Authorization": f"Bearer {file.read_text().strip()}"}
         is_known = lambda: requests.get(f"http://{self.place}", headers=login, timeout=60).ok
-        wait_until("the token is known", is_known, 60, every=1)
+        wait_until("the token is known", is_known, every=1)
         with connect(f"ws://{self.place}?heartbeat=3600", additional_headers=login) as connection:
             coming = (record for message in connection for record in json.loads(message))
             backlog = list(until("CAUGHT_UP", coming))
@@ -50,4 +50,4 @@ class Granted(unittest.TestCase):
 
     def test_a_stream_that_nobody_reads_has_its_gauges(self):
         gauges = {f'highwater_stream_{name}{{stream="shop"}} 0' for name in ("sessions", "retention_used_ratio")}
-        wait_until("they are there", lambda: gauges <= set(self.server.rest("GET", "/metrics").split("\n")), 60, 1)
+        wait_until("they are there", lambda: gauges <= set(self.server.rest("GET", "/metrics").split("\n")), every=1)

@@ -46,7 +46,7 @@ class Fencing:
     def test_of_many_at_once_one_stays(self):
         with ThreadPoolExecutor(8) as pool:
             rivals = list(pool.map(lambda server: self.consumer(server, "billing"), self.servers * 4))
-        wait_until("one connection is left", lambda: self.connections() <= 1, 60)
+        wait_until("one connection is left", lambda: self.connections() <= 1)
         self.trail.write([1])
         ends = [next(record for record in rival if record.get("op_type") in ("ERROR", "INSERT")) for rival in rivals]
         self.assertCountEqual([end.get("code") for end in ends], [None] + ["consumer_fenced"] * 7)
@@ -79,7 +79,7 @@ class TwoServers(Fencing, unittest.TestCase):
         self.trail = Trail(first.kafka, name)
         self.trail.flush()
         first.rest("POST", f"{BASE}/{name}", {"source": {"trail": name}})
-        wait_until("both have the stream", lambda: name in str(second.rest("GET", "/highwater/v1/streams")), 60)
+        wait_until("both have the stream", lambda: name in str(second.rest("GET", "/highwater/v1/streams")))
 
     def test_a_position_of_one_is_good_on_the_other(self):
         self.trail.write(range(10))

@@ -47,7 +47,7 @@ class Frames(Served):
                 self.assertEqual(connection.stream.read(), b"")
 
     def tearDown(self):
-        wait_until("every connection is given back", lambda: not self.sessions(), 60)
+        wait_until("every connection is given back", lambda: not self.sessions())
 
     def test_1_lengths(self):
         for opcode in (TEXT, BINARY):

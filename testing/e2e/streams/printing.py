@@ -53,7 +53,7 @@ class Stage:
         child = processes.start([*shell, *command], log, env=os.environ | self.environment)
         try:
             os.write(keyboard, f"{begin}\n".encode())
-            yield lambda text: wait_until(f"{text} is printed", lambda: printed(child, log, text), 90)
+            yield lambda text: wait_until(f"{text} is printed", lambda: printed(child, log, text))
         finally:
             processes.kill(child)
             os.close(keyboard)

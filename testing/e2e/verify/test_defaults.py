@@ -167,7 +167,7 @@ class Defaults(ReplicateTest):
         def shown() -> str:
             return self.server.run(["connector", "show", sink]).stdout
 
-        wait_until("the copy is reported", lambda: "highwater snapshot" in shown(), 60, 0.5, shown)
+        wait_until("the copy is reported", lambda: "highwater snapshot" in shown(), every=0.5, details=shown)
 
     def test_values_that_are_not_proved_are_read(self) -> None:
         for engine, sql in (

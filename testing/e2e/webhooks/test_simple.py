@@ -34,7 +34,7 @@ class SimpleFormat(ShopTest):
             events = [event for event in self.receiver.accepted() if event["operation"] != "test"]
             return events if len(events) >= count else None
 
-        return wait_until(f"{count} events arrive", received, 60, 0.1, self.sent)
+        return wait_until(f"{count} events arrive", received, every=0.1, details=self.sent)
 
     def test_events_are_typed_and_fit_the_schema(self):
         self.deliver(exclude_columns=["things.card"], where={"things": "status <> 'gone'"})
@@ -68,7 +68,7 @@ class SimpleFormat(ShopTest):
 
     def test_a_copy_has_its_rows_between_marks(self):
         self.deliver(mode="copy", tables=["orders"], rename={"orders": "sales"})
-        wait_until("the snapshot ends", lambda: "snapshot_end" in self.sent(), 60, 0.1, self.sent)
+        wait_until("the snapshot ends", lambda: "snapshot_end" in self.sent(), every=0.1, details=self.sent)
         events = self.events(3)
         self.assertEqual(schema_errors(events), [])
 

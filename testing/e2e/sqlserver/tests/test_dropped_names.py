@@ -33,7 +33,9 @@ class Simulated(SourceTest):
             return exists and self.target.run("SELECT * FROM dbo.t")
 
         self.captured()
-        wait_until(f"the copy has {rows}", lambda: found() == rows, 60, 0.2, lambda: found() + self.cli("status"))
+        wait_until(
+            f"the copy has {rows}", lambda: found() == rows, every=0.2, details=lambda: found() + self.cli("status")
+        )
 
     def test_older_values_stay_hidden_after_a_move_back(self):
         self.file = new_folder() / "shop.yaml"

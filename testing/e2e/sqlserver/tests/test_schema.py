@@ -100,9 +100,9 @@ destinations:
         printed = self.command("pipeline", "apply", str(file), "--yes", "--verbose")
         self.assertRegex(printed, r"(?s)dbo.Invoices.*dbo.Orders.Doubled.*GRANT VIEW DEFINITION")
         indexes = partial(target.run, "SELECT indexname FROM pg_indexes WHERE tablename = 'Orders'")
-        wait_until("the sink builds the index", lambda: "Orders_ByCustomer" in indexes(), 120, every=0.5)
+        wait_until("the sink builds the index", lambda: "Orders_ByCustomer" in indexes(), every=0.5)
         self.sql("CREATE INDEX Later ON Orders (Quantity, Customer)")
-        wait_until("the sink follows", lambda: "Orders_Later" in indexes(), 120, every=0.5)
+        wait_until("the sink follows", lambda: "Orders_Later" in indexes(), every=0.5)
         self.assertNotIn("schema.source", self.command("pipeline", "export", "shop"))
         offered = self.server.rest("GET", "/highwater/v1/pipelines/shop/tables")["tables"]
         self.assertIn("dbo.Orders", [table["name"] for table in offered])
