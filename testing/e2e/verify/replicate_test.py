@@ -6,6 +6,7 @@ import tempfile
 import unittest
 from pathlib import Path
 from typing import ClassVar
+from urllib.parse import quote
 
 from testing.e2e.verify.engines import PASSWORD, TIMEOUT, Schema, binary
 from testing.support.server import Server
@@ -27,6 +28,16 @@ class ReplicateTest(unittest.TestCase):
         cls.server.configure("worker.offset_flush_interval_ms = 100")
         cls.server.start()
         cls.environment = {name: value for name, value in cls.server.environment().items() if name[:2] != "PG"}
+
+    def setUp(self) -> None:
+        # Cleanups run in reverse order, so the test's own still find their connectors.
+        self.addCleanup(self.delete_connectors)
+
+    def delete_connectors(self) -> None:
+        """Deletes what a test has left. Even an idle pipeline would use CPU during all later tests."""
+        if self.server.responds("/connectors"):
+            for name in self.server.rest("GET", "/connectors"):
+                self.server.request("DELETE", f"/connectors/{quote(name, safe='')}")
 
     def shell(self, command: str, exit_code: int = 0) -> str:
         done = subprocess.run(

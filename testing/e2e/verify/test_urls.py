@@ -26,6 +26,7 @@ ODD = "s3cret '\\:#@& ;x"
 
 class UrlTest(ReplicateTest):
     def setUp(self) -> None:
+        super().setUp()
         self.home = Path(self.enterContext(tempfile.TemporaryDirectory()))
         self.port = postgres_server()[0]
         own = {"HOME": str(self.home), "PGSYSCONFDIR": str(self.home), "PGHOST": "127.0.0.1", "PGPORT": str(self.port)}
