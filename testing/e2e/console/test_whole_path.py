@@ -4,7 +4,8 @@ One page does everything: it loads only the overview by its address, and every c
 test itself only plays the world outside, which is the databases and the receiver, and checks what arrives there.
 """
 
-# suite: part=console/path system
+# suite: part=console/path only=.WebhookPath. system
+# suite: part=console/whole-path
 
 import json
 import re
@@ -31,36 +32,25 @@ DROP_SLOT = """DO $$ BEGIN LOOP BEGIN
     EXCEPTION WHEN object_in_use THEN PERFORM pg_sleep(0.01); END; END LOOP; END $$"""
 
 
-class WholePath(ConsoleTest):
+class KeyboardPath(ConsoleTest):
     @classmethod
     def setUpClass(cls):
         cls.receiver = cls.enterClassContext(Receiver())
         cls.settings = f'worker.allowed_urls = ["{cls.receiver.origin}/hooks"]'
         super().setUpClass()
 
-    def test_a_webhook_and_a_replication_are_built_broken_and_repaired_by_keyboard(self):
+    def open_empty_console(self):
         self.page = self.open()
         expect(self.page.locator("#summary")).to_contain_text("Nothing is set up yet.")
         self.assert_accessible(self.page)
 
-        hooked = self.build_webhook()
-        copied = self.build_replication()
-        self.assert_all_is_well()
-        self.repair_rejected_record(hooked)
-        self.repair_rotated_password(copied)
-        self.repair_dropped_slot(copied)
-        self.repair_damaged_copy(copied)
-        self.assert_all_is_well()
-        self.assert_accessible(self.page)
-        self.assertNotRegex(self.server.logged(), f"{OLD_PASSWORD}|{NEW_PASSWORD}|{HIDDEN}")
-
     def follow(self, name, within="main"):
         tab_and_activate(self.page, link(self.page.locator(within), name))
 
-    def assert_all_is_well(self):
+    def assert_all_is_well(self, pipelines):
         self.follow("Overview", "body > header")
         expect(self.page.locator("#summary")).to_contain_text("Nothing needs attention.")
-        expect(self.page.locator(".pipeline")).to_have_count(2)
+        expect(self.page.locator(".pipeline")).to_have_count(pipelines)
 
     def open_problem(self, name, code):
         """Finds a connector's failure on the overview, and goes to its page."""
@@ -106,8 +96,8 @@ class WholePath(ConsoleTest):
         expect(self.page.locator("#verdict")).to_be_focused()
         expect(self.page.locator("#verdict")).to_contain_text(verdict)
 
-    def build_webhook(self):
-        shop = shop_with_cards("path_hooked")
+    def build_webhook(self, name):
+        shop = shop_with_cards(name)
         self.follow("Set up the first pipeline")
         self.choose_source(shop, "A webhook")
         enter(self.page, "Webhook URL", f"{self.receiver.origin}/hooks")
@@ -142,7 +132,7 @@ class WholePath(ConsoleTest):
         rejection = Response(422, body=[b"no such product"])
         self.receiver.respond = lambda request: rejection if b"rejected" in request.body else 200
         shop.insert("rejected")
-        self.open_problem("path_hooked-webhook", "HTTP_SINK_RECORD_REJECTED")
+        self.open_problem(f"{shop.name}-webhook", "HTTP_SINK_RECORD_REJECTED")
         self.assert_accessible(self.page)
         shop.insert("after the failure")
         self.follow("See what the receiver answered")
@@ -200,3 +190,26 @@ class WholePath(ConsoleTest):
         press(self.page, "Copy again : public.customers")
         self.verify("Verify again", "All 2 tables were equal")
         self.assert_copy_is_equal(shop)
+
+
+class WebhookPath(KeyboardPath):
+    def test_a_webhook_is_built_broken_and_repaired_by_keyboard(self):
+        self.open_empty_console()
+        self.repair_rejected_record(self.build_webhook("path_short"))
+        self.assert_all_is_well(pipelines=1)
+        self.assertNotIn(HIDDEN, self.server.logged())
+
+
+class WholePath(KeyboardPath):
+    def test_a_webhook_and_a_replication_are_built_broken_and_repaired_by_keyboard(self):
+        self.open_empty_console()
+        hooked = self.build_webhook("path_hooked")
+        copied = self.build_replication()
+        self.assert_all_is_well(pipelines=2)
+        self.repair_rejected_record(hooked)
+        self.repair_rotated_password(copied)
+        self.repair_dropped_slot(copied)
+        self.repair_damaged_copy(copied)
+        self.assert_all_is_well(pipelines=2)
+        self.assert_accessible(self.page)
+        self.assertNotRegex(self.server.logged(), f"{OLD_PASSWORD}|{NEW_PASSWORD}|{HIDDEN}")

@@ -1,6 +1,6 @@
 """Each stand-in passes a copy, a rehearsal, a cut-over and the way back."""
 
-# suite: part=managed only=Postgres.test_neon_to_neon system
+# suite: part=managed/neon only=Postgres.test_neon_to_neon full
 # suite: part=managed/postgres only=.Postgres. skip=test_neon_to_neon full postgres=18
 # suite: part=managed/mysql only=.MySql. full mysql=8.4
 # suite: part=managed/mariadb only=.MariaDb. full

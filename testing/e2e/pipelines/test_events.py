@@ -1,6 +1,6 @@
 """A warning means that somebody should act. Everything else is an event, or needs --verbose."""
 
-# suite: only=FromPostgres.test_twenty_migrations
+# suite: only=FromPostgres.test_twenty_migrations full
 # suite: full
 
 import json

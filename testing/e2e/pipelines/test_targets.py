@@ -1,6 +1,6 @@
 """A file's copies get what the file describes, or the plan says why they cannot."""
 
-# suite: part=pipelines/targets only=a_change_that_cannot_be_carried_out
+# suite: part=pipelines/targets only=a_change_that_cannot_be_carried_out full
 # suite: part=pipelines/targets-long full
 
 import json

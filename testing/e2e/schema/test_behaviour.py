@@ -1,6 +1,6 @@
 """Checks that columns still behave as in the source after a cut-over to another engine."""
 
-# suite: part=cutover only=mysql_to_postgres
+# suite: part=cutover only=mysql_to_postgres full
 # suite: part=replicate-translation only=citext,prepared_target full
 # suite: part=replicate-translation-mysql only=citext mysql=8.4 full repeat
 # suite: part=replicate-flavours only=second_pass mysql=8.4 full

@@ -1,6 +1,6 @@
 """A copy replaces and drops only the definitions that it has created, and that nobody has changed since."""
 
-# suite: part=cutover only=postgres_follows_only
+# suite: part=cutover only=postgres_follows_only full
 # suite: part=definition-owners full
 # suite: part=definition-owners-8.4 only=mysql mysql=8.4 full repeat
 

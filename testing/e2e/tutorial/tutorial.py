@@ -7,7 +7,8 @@ Free ports and the temporary PostgreSQL are passed in the environment variables 
 block, `…` stands for any text, and a line with only `…` for any number of lines.
 """
 
-# suite: part=tutorial
+# suite: part=tutorial arguments=beginning,files
+# suite: part=tutorial full
 
 import os
 import re
@@ -27,6 +28,8 @@ from testing.support.postgres_source import Cluster
 
 DOCS = REPOSITORY / "docs"
 GUIDE = "guide"
+# The first chapters of the guide, which CI follows.
+BEGINNING, FIRST_CHAPTERS = "beginning", 3
 TUTORIALS = {"files": DOCS / "connectors/files.md", "oracle": REPOSITORY / "internals/oracle-simulator.md"}
 BLOCK = re.compile(r"^```(sh|text)\n(.*?)^```$", re.M | re.S)
 MARK = "== end of block"
@@ -149,11 +152,12 @@ def compare(page, steps, printed, code):
 
 def follow(page, postgres_port, postgres_folder):
     """Runs the guide or a tutorial in a folder of its own. Returns whether it failed."""
-    paths = chapters() if page == GUIDE else [TUTORIALS[page]]
+    guides = {GUIDE: chapters(), BEGINNING: chapters()[:FIRST_CHAPTERS]}
+    paths = guides.get(page) or [TUTORIALS[page]]
     found = [step for path in paths for step in steps(path.read_text("utf-8"))]
     with tempfile.TemporaryDirectory(prefix="hw-tutorial-") as folder:
         shell = environment(folder, postgres_port, postgres_folder)
-        if page == GUIDE:
+        if page in guides:
             shell |= python_environment(shell["PATH"])
         printed, code = run([block for block, _ in found], folder, shell)
         failed = compare(page, found, printed, code)
@@ -164,7 +168,7 @@ def follow(page, postgres_port, postgres_folder):
 
 
 def main():
-    """Follows what the arguments name (`guide`, `files` or `oracle`), or everything."""
+    """Follows what the arguments name (`guide`, `beginning`, `files` or `oracle`), or everything."""
     pages = sys.argv[1:] or [GUIDE, *TUTORIALS]
     built("highwater", "oracle-double")  # Before the threads start, so that only one build runs.
     database = Cluster()

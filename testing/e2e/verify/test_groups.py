@@ -1,6 +1,6 @@
 """`verify` compares small tables in groups, and its checksums miss no kind of difference."""
 
-# suite: part=verify only=every_kind
+# suite: part=verify only=every_kind full
 # suite: part=verify-mysql-8.4 mysql=8.4 full
 
 import contextlib

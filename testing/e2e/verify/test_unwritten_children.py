@@ -1,6 +1,6 @@
 """Repeats MySQL's foreign key actions in tables for which the sink has received no record."""
 
-# suite: part=cutover/reverse only=way_back
+# suite: part=cutover/reverse only=way_back full
 # suite: part=replicate-command full
 # suite: part=verify-mysql-8.4 mysql=8.4 full repeat
 
