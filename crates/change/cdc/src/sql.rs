@@ -257,7 +257,7 @@ impl<'a> Tokens<'a> {
             }
             (Comments::MySql, [b'#', ..]) => 1,
             // MySQL needs a space or a control character here, so that `1--1` is a subtraction.
-            (Comments::MySql, [b'-', b'-', b'!'..=b'~' | 0x80.., ..]) => return None,
+            (Comments::MySql, [b'-', b'-', b'!'..=b'~' | 0x80..=0xFF, ..]) => return None,
             (_, [b'-', b'-', ..]) => 2,
             _ => return None,
         };

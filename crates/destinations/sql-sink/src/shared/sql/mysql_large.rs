@@ -186,7 +186,9 @@ mod tests {
             let escaped = text.replace('\'', "''");
             let mut whole = String::new();
             for piece in LongValue::Text(&escaped).pieces(limit) {
-                prop_assert_eq!(quoted_length(&piece), Some(piece.len()));
+                let token = tokens(&piece, SYNTAX).next().unwrap();
+                prop_assert!(token.kind == TokenKind::String && token.is_closed);
+                prop_assert_eq!(token.text.len(), piece.len());
                 prop_assert!(piece.len() <= limit + 2);
                 whole.push_str(&piece[1..piece.len() - 1].replace("''", "'"));
             }
