@@ -269,7 +269,6 @@ mod tests {
     fn a_name_must_apply_to_everything_that_it_seems_to_name() {
         let table = |container: Option<&str>, name: &str| {
             let column = |name: &str| {
-                let column = Column { name: name.to_owned(), ..Default::default() };
                 Column { name: name.to_owned(), ..Default::default() }
             };
             let mut table = Table {

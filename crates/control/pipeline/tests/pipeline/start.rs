@@ -21,11 +21,6 @@ impl Operator for User {
 }
 
 fn source() -> SourceRequest {
-    let source = SourceRequest {
-        url: SOURCE.to_owned(),
-        exclude_columns: vec!["t.card".to_owned()],
-        ..Default::default()
-    };
     SourceRequest {
         url: SOURCE.to_owned(),
         exclude_columns: vec!["t.card".to_owned()],

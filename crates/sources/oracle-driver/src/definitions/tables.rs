@@ -107,16 +107,6 @@ pub(crate) fn read(
         columns.sort_by_key(|own| (own.position.is_none(), own.position, own.layout.name.clone()));
         let own = table_name(&name);
         let column = |CatalogColumn { layout, is_virtual, .. }: CatalogColumn| {
-            let column = Column {
-                declared: layout.declared_type(),
-                is_nullable: layout.is_nullable,
-                delivery: match settings.tables.columns.delivery(&own, &layout.name) {
-                    Delivery::Values | Delivery::Masked if is_virtual => Delivery::Uncaptured,
-                    delivery => delivery,
-                },
-                name: layout.name,
-                ..Default::default()
-            };
             Column {
                 declared: layout.declared_type(),
                 is_nullable: layout.is_nullable,
@@ -127,12 +117,6 @@ pub(crate) fn read(
                 name: layout.name,
                 ..Default::default()
             }
-        };
-        let table = Table {
-            columns: columns.into_iter().map(column).collect(),
-            name,
-            is_captured: true,
-            ..Default::default()
         };
         Table {
             columns: columns.into_iter().map(column).collect(),

@@ -71,11 +71,6 @@ impl EvidenceStore {
 }
 
 fn summary(moved: &Move) -> LastMove {
-    let summary = LastMove {
-        at_ms: moved.at_ms,
-        is_automatic: moved.is_automatic,
-        is_reset: moved.changes.iter().all(|change| change.after.is_none()),
-    };
     LastMove {
         at_ms: moved.at_ms,
         is_automatic: moved.is_automatic,

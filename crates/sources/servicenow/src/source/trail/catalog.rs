@@ -91,13 +91,6 @@ pub(super) async fn selected(
 
 fn listed_column(field: &Field, delivery: Delivery) -> definitions::Column {
     let described = field.column();
-    let column = definitions::Column {
-        name: described.name,
-        declared: described.source_type,
-        is_nullable: described.is_nullable,
-        delivery,
-        ..Default::default()
-    };
     definitions::Column {
         name: described.name,
         declared: described.source_type,

@@ -172,14 +172,6 @@ impl RowReader for Comparison {
     async fn tables(&mut self) -> Result<Vec<ReadTable>, ReadError> {
         let names = catalog::selected(&self.client, &self.settings).await;
         let listed = |name: String| {
-            let table = ReadTable {
-                name: qualified(&name).to_string(),
-                dialect: Some(Dialect::Postgres),
-                database: Some(self.settings.instance.clone()),
-                schema: Some(SCHEMA.to_owned()),
-                table: name,
-                ..Default::default()
-            };
             ReadTable {
                 name: qualified(&name).to_string(),
                 dialect: Some(Dialect::Postgres),
