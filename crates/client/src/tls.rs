@@ -23,8 +23,7 @@ pub struct Tls {
 
 impl Tls {
     pub(crate) fn connector(&self) -> Result<TlsConnector, Error> {
-        #[expect(deprecated, reason = "the post-quantum provider would add aws-lc to every build")]
-        let provider = crypto::ring::default_provider();
+        let provider = crypto::aws_lc_rs::default_provider();
         let config = ClientConfig::builder_with_provider(provider.into())
             .with_safe_default_protocol_versions()
             .map_err(|error| Error::Tls(error.to_string()))?

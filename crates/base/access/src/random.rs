@@ -1,6 +1,6 @@
 //! Cryptographically secure random bytes from the operating system.
 
-use ring::rand::{SecureRandom as _, SystemRandom};
+use aws_lc_rs::rand::{SecureRandom as _, SystemRandom};
 
 /// Returns `N` unpredictable bytes.
 pub(crate) fn bytes<const N: usize>() -> [u8; N] {

@@ -20,40 +20,20 @@ pub fn read_text(source: impl Read) -> io::Result<String> {
     decode(&bytes).map_err(io::Error::other)
 }
 
-/// Returns the name of the encoding if `start` is the beginning of a UTF-16 or UTF-32 text.
-pub fn wide_encoding(start: &[u8]) -> Option<&'static str> {
-    match start {
-        [0xFF, 0xFE, 0, 0, ..] | [0, 0, 0xFE, 0xFF, ..] => Some("UTF-32"),
-        // Without a byte order mark, two ASCII characters show the byte order.
-        [0xFF, 0xFE, ..] | [9..0x7F, 0, 9..0x7F, 0, ..] => Some("UTF-16LE"),
-        [0xFE, 0xFF, ..] | [0, 9..0x7F, 0, 9..0x7F, ..] => Some("UTF-16BE"),
-        _ => None,
-    }
-}
-
-/// Decodes UTF-8 or UTF-16, and removes a byte order mark.
+/// Decodes UTF-8, or UTF-16 that begins with a byte order mark. Removes the mark.
 ///
 /// # Errors
-/// Returns a message that names the unsupported encoding or the invalid line. Other encodings are
-/// not guessed, because a wrong guess would change a password or a table name.
+/// Returns a message that names the invalid line. Other encodings are not guessed, because a wrong
+/// guess would change a password or a table name.
 pub fn decode(bytes: &[u8]) -> Result<String, String> {
-    let utf16 = |unit: fn([u8; 2]) -> u16| {
-        let (pairs, rest) = bytes.as_chunks();
-        let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
-        let text = String::from_utf16(&units).ok().filter(|_| rest.is_empty());
-        text.ok_or_else(|| "the file is damaged UTF-16; save it as UTF-8".to_owned())
-    };
-    let text = match wide_encoding(bytes) {
-        Some("UTF-16LE") => utf16(u16::from_le_bytes)?,
-        Some("UTF-16BE") => utf16(u16::from_be_bytes)?,
-        Some(other) => return Err(format!("the file is encoded as {other}; save it as UTF-8")),
-        None => String::from_utf8(bytes.to_vec()).map_err(|error| {
-            let valid = &bytes[..error.utf8_error().valid_up_to()];
-            let line = valid.split(|byte| *byte == b'\n').count();
-            format!("line {line} is not UTF-8, and may be Windows-1252 or Latin-1; save the file as UTF-8")
-        })?,
-    };
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
+    let (text, encoding, has_errors) = encoding_rs::UTF_8.decode(bytes);
+    // UTF-32, and UTF-16 without a mark, decode without errors to text with NUL characters.
+    if has_errors || text.contains('\0') {
+        let valid = text.split(['\0', char::REPLACEMENT_CHARACTER]).next().unwrap_or_default();
+        let line = valid.split('\n').count();
+        return Err(format!("line {line} is not {}; save the file as UTF-8", encoding.name()));
+    }
+    Ok(text.into_owned())
 }
 
 /// Replaces a leading `~` in `path` with the user's home folder. The path is left unchanged if it
@@ -77,10 +57,10 @@ mod tests {
         #![proptest_config(highwater_testkit::config(256))]
 
         #[test]
-        fn every_encoding_gives_the_same_text(text in "[a-z{ ]{2}[a-zé😀\r\n]{0,20}", has_mark: bool) {
-            let saved = if has_mark { format!("\u{feff}{text}") } else { text.clone() };
+        fn every_encoding_gives_the_same_text(text in "[a-z{ ]{2}[a-zé😀\r\n]{0,20}") {
+            let saved = format!("\u{feff}{text}");
             let utf16 = |bytes: fn(u16) -> [u8; 2]| saved.encode_utf16().flat_map(bytes).collect();
-            for bytes in [saved.clone().into_bytes(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
+            for bytes in [text.clone().into_bytes(), saved.clone().into_bytes(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
                 prop_assert_eq!(&decode(&bytes).unwrap(), &text);
             }
         }
@@ -89,7 +69,8 @@ mod tests {
     #[test]
     fn decoding_errors_name_the_cause() {
         assert!(decode(b"a=1\nb=caf\xe9").unwrap_err().starts_with("line 2 is not UTF-8"));
-        assert!(decode(b"\xff\xfe\0\0a\0\0\0").unwrap_err().contains("UTF-32"));
+        assert!(decode(b"\xff\xfe\0\0a\0\0\0").unwrap_err().starts_with("line 1 is not"));
+        assert!(decode(b"a\0=\0").unwrap_err().starts_with("line 1 is not UTF-8"));
         assert!(decode(b"\xff\xfea").unwrap_err().contains("UTF-16"));
         assert!(read_text(io::repeat(b' ')).unwrap_err().to_string().contains("larger than"));
     }

@@ -9,11 +9,20 @@ use std::time::Duration;
 
 use bytes::Bytes;
 pub use http::{Method, Request, Response, StatusCode, Uri, header};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 use tower::util::MapResponseLayer;
 
 use crate::tls::{self, ClientConfig, Verification, rustls};
+
+/// Percent-encodes all but the unreserved characters of RFC 3986, for a path segment, a query
+/// parameter or a form field.
+pub fn percent_encode(text: &str) -> String {
+    const RESERVED: &AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    utf8_percent_encode(text, RESERVED).to_string()
+}
 
 /// Returns a builder for a client that follows no redirects, never retries, ignores proxy
 /// environment variables and does not ask for compression.

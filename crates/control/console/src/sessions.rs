@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
+use aws_lc_rs::hmac;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use highwater_access::{Session, Token};
 use parking_lot::Mutex;
-use ring::hmac;
 
 /// Lifetime of a web console session, counted from login. An idle timeout would not work, because
 /// an open page refreshes itself.

@@ -1,9 +1,12 @@
 //! Formats names, values and lists for messages.
 
-use std::fmt::Write as _;
+use std::io::Write as _;
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
+use tabwriter::TabWriter;
 
+pub use base16ct::lower::encode_string as hex;
 pub use highwater_connector::text::shell_word;
 
 /// Truncates a text to `width` characters, of which the last is an ellipsis.
@@ -16,18 +19,16 @@ pub fn cut(text: String, width: usize) -> String {
 
 /// Formats rows under headings, with each column as wide as its longest cell.
 pub fn columns(headings: &[&str], rows: &[Vec<String>]) -> String {
-    let mut widths: Vec<usize> = headings.iter().map(|heading| heading.chars().count()).collect();
+    let mut table = TabWriter::new(Vec::new()).minwidth(0);
+    // Writing to a `Vec` cannot fail.
+    let _ = writeln!(table, "{}", headings.join("\t"));
     for row in rows {
-        for (width, cell) in widths.iter_mut().zip(row) {
-            *width = (*width).max(cell.chars().count());
-        }
+        // A tab or a line break in a cell would end its column.
+        let cells: Vec<String> = row.iter().map(|cell| cell.replace(['\t', '\n'], " ")).collect();
+        let _ = writeln!(table, "{}", cells.join("\t"));
     }
-    let headings: Vec<String> = headings.iter().map(|heading| (*heading).to_owned()).collect();
-    std::iter::once(&headings)
-        .chain(rows)
-        .map(|row| aligned(row, &widths))
-        .collect::<Vec<_>>()
-        .join("\n")
+    let table = table.into_inner().unwrap_or_default();
+    String::from_utf8_lossy(&table).lines().map(str::trim_end).collect::<Vec<_>>().join("\n")
 }
 
 /// Formats `label  value` lines with the values aligned.
@@ -42,15 +43,9 @@ pub fn facts(facts: &[(impl AsRef<str>, String)]) -> String {
 
 /// Encodes a name as one segment of a URL's path.
 pub fn segment(name: &str) -> String {
-    let mut encoded = String::with_capacity(name.len());
-    for byte in name.bytes() {
-        if byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.' | b'~') {
-            encoded.push(char::from(byte));
-        } else {
-            encoded.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    encoded
+    const RESERVED: &AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    utf8_percent_encode(name, RESERVED).to_string()
 }
 
 /// Returns the items of a JSON array, or an empty slice for any other value.
@@ -92,15 +87,6 @@ pub fn is_hidden(c: char) -> bool {
         || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// Formats bytes in hexadecimal.
-pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::with_capacity(bytes.len() * 2), |mut text, byte| {
-        // Writing to a `String` cannot fail.
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
-}
-
 /// Returns a value as one line, with its control characters escaped.
 pub fn safe(text: impl std::fmt::Display) -> String {
     printable(text.to_string().as_bytes())
@@ -110,12 +96,6 @@ pub fn safe(text: impl std::fmt::Display) -> String {
 pub fn indented(statements: &[String]) -> String {
     let lines = statements.iter().map(|sql| format!("    {}", printable(sql.as_bytes())));
     lines.collect::<Vec<_>>().join("\n")
-}
-
-fn aligned(row: &[String], widths: &[usize]) -> String {
-    let cells: Vec<String> =
-        row.iter().zip(widths).map(|(cell, width)| format!("{cell:<width$}")).collect();
-    cells.join("  ").trim_end().to_owned()
 }
 
 #[cfg(test)]
@@ -132,5 +112,11 @@ mod tests {
     fn columns_are_aligned_without_trailing_spaces() {
         let rows = vec![vec!["shop".into(), "RUNNING".into()], vec!["x".into(), "-".into()]];
         assert_eq!(columns(&["NAME", "STATE"], &rows), "NAME  STATE\nshop  RUNNING\nx     -");
+    }
+
+    #[test]
+    fn wide_characters_and_empty_cells_keep_the_columns_aligned() {
+        let rows = [["注文", "", "a\tb"], ["x", "1", ""]].map(|row| row.map(String::from).to_vec());
+        assert_eq!(columns(&["T", "N", "NOTE"], &rows), "T     N  NOTE\n注文     a b\nx     1");
     }
 }

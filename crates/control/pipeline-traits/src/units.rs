@@ -1,12 +1,10 @@
 //! Numbers with their units, for the command line and the console.
 
+use bytesize::ByteSize;
+
 /// Formats a size with a decimal unit, such as `1.5 MB`.
 pub fn bytes(bytes: f64) -> String {
-    let units = [(1e12, "TB"), (1e9, "GB"), (1e6, "MB"), (1e3, "kB")];
-    match units.into_iter().find(|(size, _)| bytes >= *size) {
-        Some((size, unit)) => format!("{:.1} {unit}", bytes / size),
-        None => format!("{bytes:.0} B"),
-    }
+    ByteSize(bytes.round() as u64).display().si().to_string()
 }
 
 /// Formats a duration with at most two units, such as `45 s` or `3 h 20 min`.

@@ -1,12 +1,12 @@
 //! The settings and the address of a webhook.
 
+use aws_lc_rs::rand::{SecureRandom as _, SystemRandom};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use highwater_http_sink::deletes_collection;
 use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::kind::{Settings, setting};
 use http::Uri;
-use ring::rand::{SecureRandom as _, SystemRandom};
 use serde_json::Value;
 
 pub(crate) const WEBHOOK_URL: &str = "http.url";

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
+use aws_lc_rs::digest;
 use base64::Engine as _;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
 use bytes::Bytes;
@@ -13,7 +14,6 @@ use highwater_connect_data::JsonConverter;
 use highwater_connector::{DataError, Hw, LogRecord, SchemaAndValue, SinkRecord, Value, text};
 use parking_lot::Mutex;
 use reqwest::{Method, Url};
-use ring::digest;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Map, json};

@@ -1,17 +1,10 @@
 //! The template of the path that is appended to the URL for each record. No I/O.
 
 use highwater_cdc::decode::Image;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use highwater_net::http::percent_encode;
 use reqwest::Url;
 
-/// Everything but the unreserved characters of RFC 3986.
-const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
-
 const MAX_PATH_BYTES: usize = 4096;
-
-pub(crate) fn encoded(text: &str) -> String {
-    utf8_percent_encode(text, RESERVED).to_string()
-}
 
 /// A literal text or a placeholder of a path template.
 enum TemplatePiece {
@@ -107,14 +100,14 @@ impl TemplatePiece {
     fn fill(&self, PathValues { topic, table, key }: &PathValues<'_>) -> Option<String> {
         // A string is used without its quotes, any other value as its JSON text, and null not at all.
         let value = |json: &str| match serde_json::from_str::<Option<String>>(json) {
-            Ok(text) => text.as_deref().map(encoded),
-            Err(_) => Some(encoded(json)),
+            Ok(text) => text.as_deref().map(percent_encode),
+            Err(_) => Some(percent_encode(json)),
         };
         let filled = match self {
             Self::Text(text) => return Some(text.clone()),
-            Self::Topic => encoded(topic),
-            Self::Schema => encoded(table.iter().nth_back(1)?),
-            Self::Table => encoded(table.last()?),
+            Self::Topic => percent_encode(topic),
+            Self::Schema => percent_encode(table.iter().nth_back(1)?),
+            Self::Table => percent_encode(table.last()?),
             Self::Key => {
                 let values = key.as_ref()?.0.iter().map(|(_, json)| value(json));
                 values.collect::<Option<Vec<_>>>()?.join(",")

@@ -1,8 +1,8 @@
 //! Symmetric signatures of the Standard Webhooks specification, version 1.0.0.
 
+use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD};
-use ring::hmac;
 
 const MAX_SECRETS: usize = 4;
 

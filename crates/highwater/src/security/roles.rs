@@ -176,23 +176,13 @@ fn connector(method: &Method, rest: &[&str], is_read: bool) -> Operation {
     }
 }
 
-/// Percent-decodes a path segment. Returns it unchanged if the escapes are invalid.
+/// Percent-decodes a path segment, as the router does. Returns it unchanged if the result is not
+/// UTF-8.
 pub(crate) fn decoded(segment: &str) -> String {
-    let mut bytes = Vec::with_capacity(segment.len());
-    let mut rest = segment.bytes();
-    while let Some(byte) = rest.next() {
-        if byte != b'%' {
-            bytes.push(byte);
-            continue;
-        }
-        let digits = rest.next().zip(rest.next());
-        let digit = |byte: u8| char::from(byte).to_digit(16).and_then(|it| u8::try_from(it).ok());
-        match digits.and_then(|(high, low)| Some(digit(high)? << 4 | digit(low)?)) {
-            Some(byte) => bytes.push(byte),
-            None => return segment.to_owned(),
-        }
-    }
-    String::from_utf8(bytes).unwrap_or_else(|_| segment.to_owned())
+    percent_encoding::percent_decode_str(segment)
+        .decode_utf8()
+        .unwrap_or(segment.into())
+        .into_owned()
 }
 
 #[cfg(test)]

@@ -7,10 +7,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use highwater_config::{Config, ConfigDef, ConfigKey, Importance, KeyType, Problem};
 use highwater_net::Backoff;
-use parking_lot::Mutex;
 
 use crate::avro::{AvroSchema, continued};
-use crate::cache::Cache;
+use crate::cache::{Cache, new_cache};
 use crate::error::DataError;
 use crate::registry::{Login, Registry, RequestPolicy, Server, SubjectAccess};
 use crate::role::Role;
@@ -178,16 +177,16 @@ pub struct AvroConverter {
     keep_null: bool,
     /// A cache of registered schemas, keyed by topic and the Connect schema's memory address. Each
     /// entry keeps its Connect schema alive, so that the address cannot be reused.
-    by_identity: Mutex<Cache<(String, usize), Registered>>,
+    by_identity: Cache<(String, usize), Registered>,
     /// The schema last registered for each topic. This cache serves transforms that build a new but
     /// equal schema for every record.
-    latest: Mutex<Cache<String, Registered>>,
+    latest: Cache<String, Registered>,
     /// A cache of the registry's schemas and their ids, keyed by topic and the wanted Avro schema's
     /// text. It serves transforms that build a new schema for every record and alternate between
     /// several schemas.
-    ids: Mutex<Cache<(String, Arc<str>), StoredSchema>>,
+    ids: Cache<(String, Arc<str>), StoredSchema>,
     /// A cache of the schemas for deserialization, keyed by registry id.
-    by_id: Mutex<Cache<u32, AvroSchema>>,
+    by_id: Cache<u32, AvroSchema>,
 }
 
 /// A schema that the registry has.
@@ -227,11 +226,11 @@ impl AvroConverter {
             role,
             auto_register: config.flag(AUTO_REGISTER),
             continues_subjects: false,
-            by_identity: Mutex::new(Cache::new(size)),
+            by_identity: new_cache(size),
             keep_null: config.flag(KEEP_NULL),
-            latest: Mutex::new(Cache::new(size)),
-            ids: Mutex::new(Cache::new(size)),
-            by_id: Mutex::new(Cache::new(size)),
+            latest: new_cache(size),
+            ids: new_cache(size),
+            by_id: new_cache(size),
         })
     }
 

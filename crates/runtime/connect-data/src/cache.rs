@@ -1,49 +1,21 @@
 //! Bounded caches for values that are expensive to compute.
 
-use std::borrow::Borrow;
-use std::collections::HashMap;
 use std::hash::Hash;
-use std::mem;
+use std::num::NonZeroUsize;
 
+use lru::LruCache;
 use parking_lot::Mutex;
 
 use crate::error::DataError;
 use crate::schema::Schema;
 
-/// An approximate LRU cache made of two maps, `young` and `old`.
-///
-/// Inserting or using an entry puts it in `young`. When `young` reaches half the capacity, `old` is
-/// discarded and `young` takes its place.
-#[derive(Debug)]
-pub(crate) struct Cache<K, V> {
-    young: HashMap<K, V>,
-    old: HashMap<K, V>,
-    half: usize,
-}
+/// A cache that discards the entry that was least recently used.
+pub(crate) type Cache<K, V> = Mutex<LruCache<K, V>>;
 
-impl<K: Hash + Eq, V> Cache<K, V> {
-    /// Creates a cache for about `size` entries, and at least one.
-    pub(crate) fn new(size: usize) -> Self {
-        Self { young: HashMap::new(), old: HashMap::new(), half: size.div_ceil(2).max(1) }
-    }
-
-    pub(crate) fn get<Q: Hash + Eq + ?Sized>(&mut self, key: &Q) -> Option<&V>
-    where
-        K: Borrow<Q>,
-    {
-        if !self.young.contains_key(key) {
-            let (key, value) = self.old.remove_entry(key)?;
-            self.put(key, value);
-        }
-        self.young.get(key)
-    }
-
-    pub(crate) fn put(&mut self, key: K, value: V) {
-        if self.young.len() >= self.half {
-            self.old = mem::take(&mut self.young);
-        }
-        self.young.insert(key, value);
-    }
+/// Creates a cache for `size` entries, and at least one. It allocates memory as it fills, because
+/// users choose the size.
+pub(crate) fn new_cache<K: Hash + Eq, V>(size: usize) -> Cache<K, V> {
+    Mutex::new(LruCache::sparse(NonZeroUsize::new(size).unwrap_or(NonZeroUsize::MIN)))
 }
 
 /// The capacity of a [`SchemaMemo`]. It should exceed a source's number of tables. Otherwise
@@ -57,11 +29,11 @@ type MemoEntry = (Schema, Schema);
 /// A cache of derived schemas, so that all records of a topic share one schema instance instead of
 /// equal copies.
 #[derive(Debug)]
-pub struct SchemaMemo(Mutex<Cache<usize, MemoEntry>>);
+pub struct SchemaMemo(Cache<usize, MemoEntry>);
 
 impl Default for SchemaMemo {
     fn default() -> Self {
-        Self(Mutex::new(Cache::new(MEMO_CAPACITY)))
+        Self(new_cache(MEMO_CAPACITY))
     }
 }
 
@@ -81,22 +53,5 @@ impl SchemaMemo {
         let derived = make()?;
         self.0.lock().put(schema.identity(), (schema.clone(), derived.clone()));
         Ok(derived)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn cache_keeps_recently_used_entries_within_its_size() {
-        let mut cache = Cache::new(10);
-        for number in 0..1000 {
-            cache.put(number, number);
-            assert!(cache.young.len() + cache.old.len() <= 10);
-            assert_eq!(cache.get(&0), Some(&0), "after {number}");
-        }
-        assert_eq!(cache.get(&500), None);
-        assert_eq!(cache.get(&999), Some(&999));
     }
 }

@@ -99,7 +99,7 @@ pub(crate) fn not_text(path: &Path, position: u64) -> ConnectorError {
     )
 }
 
-/// Returns the error for a file in UTF-16 or UTF-32.
+/// Returns the error for a file in UTF-16.
 pub(crate) fn other_encoding(path: &Path, encoding: &str) -> ConnectorError {
     ConnectorError::stop(
         "FILE_NOT_TEXT",

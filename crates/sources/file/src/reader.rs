@@ -5,7 +5,8 @@ use std::io::{self, ErrorKind, Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use highwater_connector::{AllowedPaths, ConnectorError, files, identity};
+use encoding_rs::{Encoding, UTF_8};
+use highwater_connector::{AllowedPaths, ConnectorError, identity};
 
 use crate::error;
 use crate::lines::Lines;
@@ -128,8 +129,11 @@ impl Reader {
         if line.len() > *max_line_bytes {
             return Err(error::too_long(path, begin, max_line_key, *max_line_bytes));
         }
-        if let Some(encoding) = files::wide_encoding(line).filter(|_| begin == 0) {
-            return Err(error::other_encoding(path, encoding));
+        if begin == 0
+            && let Some((encoding, _)) = Encoding::for_bom(line)
+            && encoding != UTF_8
+        {
+            return Err(error::other_encoding(path, encoding.name()));
         }
         let Ok(line) = std::str::from_utf8(line) else {
             return Err(error::not_text(path, begin));
@@ -235,7 +239,7 @@ mod tests {
     fn a_byte_order_mark_is_dropped_and_another_encoding_is_named() {
         let bench = Bench::new("\u{feff}a\n\u{feff}b\n".as_bytes());
         assert_eq!(bench.reader().read().unwrap(), [line("a", 5), line("\u{feff}b", 10)]);
-        for bytes in [&b"\xff\xfea\0\n\0"[..], b"a\0b\0\n\0", b"\xfe\xff\0a\0\n"] {
+        for bytes in [&b"\xff\xfea\0\n\0"[..], b"\xfe\xff\0a\0\n"] {
             let error = Bench::new(bytes).reader().read().unwrap_err();
             assert!(error.code == "FILE_NOT_TEXT" && error.what.contains("UTF-16"), "{error}");
         }

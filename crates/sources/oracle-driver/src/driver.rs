@@ -25,7 +25,6 @@ pub struct Driver {
 
 impl Driver {
     pub(crate) fn login(&self, database: &DatabaseSettings, queries: &QuerySettings) -> Login {
-        highwater_net::tls::install_default_provider();
         let mut all = self.threads.lock().unwrap_or_else(PoisonError::into_inner);
         // Forget the counters that only this map still holds.
         all.retain(|_, threads| Arc::strong_count(threads) > 1);

@@ -3,11 +3,8 @@
 use std::fmt::Display;
 
 use bytes::Bytes;
+use highwater_net::http::percent_encode;
 use http::Method;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-
-/// The characters to percent-encode: all but the unreserved characters of RFC 3986.
-const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 pub(crate) const JSON: &str = "application/json";
 
@@ -63,5 +60,5 @@ impl Call {
 
 /// Returns a percent-encoded `name=value` pair for a query or a form.
 pub(crate) fn pair(name: &str, value: &str) -> String {
-    format!("{name}={}", utf8_percent_encode(value, RESERVED))
+    format!("{name}={}", percent_encode(value))
 }

@@ -162,11 +162,7 @@ impl Report {
             };
         }
 
-        Self {
-            rows,
-            sha256: hash.finalize().iter().map(|byte| format!("{byte:02x}")).collect(),
-            ..self
-        }
+        Self { rows, sha256: base16ct::lower::encode_string(&hash.finalize()), ..self }
     }
 }
 

@@ -1,12 +1,12 @@
 //! Creates the signed JWT that is exchanged for an OAuth token in the JWT bearer grant (RFC 7523).
 
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{
+    ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, RSA_PKCS1_SHA256, RsaKeyPair,
+};
 use base64::prelude::*;
 use highwater_connector::{Config, Problem};
 use highwater_net::tls::pem;
-use ring::rand::SystemRandom;
-use ring::signature::{
-    ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, RSA_PKCS1_SHA256, RsaKeyPair,
-};
 use serde_json::{Value, json};
 
 use crate::keys::{self, needed};
@@ -30,7 +30,7 @@ impl Signer {
     pub(crate) fn read(config: &Config) -> Result<Self, Problem> {
         let required = |key| needed(config, key, keys::GRANT_TYPE);
         let unusable = || {
-            let why = "must be an unencrypted private key in PEM format: RSA with 2048 to 4096 \
+            let why = "must be an unencrypted private key in PEM format: RSA with 2048 to 8192 \
                        bits, or P-256 in PKCS #8";
             Problem::new(keys::JWT_KEY, why)
         };
@@ -68,9 +68,7 @@ impl Key {
         let key = pem::private_key(text.as_bytes())?;
         let der = key.secret_der();
         let rsa = RsaKeyPair::from_pkcs8(der).or_else(|_| RsaKeyPair::from_der(der));
-        let p256 = || {
-            EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, der, &SystemRandom::new())
-        };
+        let p256 = || EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, der);
         rsa.map(Box::new).map(Self::Rsa).or_else(|_| p256().map(Box::new).map(Self::P256)).ok()
     }
 
@@ -78,7 +76,7 @@ impl Key {
         let random = SystemRandom::new();
         match self {
             Self::Rsa(key) => {
-                let mut signature = vec![0; key.public().modulus_len()];
+                let mut signature = vec![0; key.public_modulus_len()];
                 key.sign(&RSA_PKCS1_SHA256, &random, message, &mut signature).ok()?;
                 Some(signature)
             }

@@ -54,7 +54,7 @@ config_keys! {
     /// OAuth client secret. Optional with the `jwt_bearer` grant.
     "snow.oauth.client.secret" as CLIENT_SECRET: Password, Some(""), Medium;
     /// Unencrypted private key in PEM format that signs the JWT of the `jwt_bearer` grant: RSA
-    /// with 2048 to 4096 bits (RS256), or P-256 in PKCS #8 (ES256).
+    /// with 2048 to 8192 bits (RS256), or P-256 in PKCS #8 (ES256).
     "snow.oauth.jwt.private.key" as JWT_KEY: Password, Some(""), Low;
     /// Key ID (`kid`) to put in the JWT. It selects the JWT verifier map with which the instance
     /// checks the signature.

@@ -1,8 +1,10 @@
 //! Authentication. The simulator accepts user `connect` with password `open-sesame`, OAuth client
 //! `client-id` with `client-sesame`, and API key `key-sesame`.
 
+use aws_lc_rs::signature::{
+    ECDSA_P256_SHA256_FIXED, RSA_PKCS1_2048_8192_SHA256, UnparsedPublicKey,
+};
 use base64::prelude::*;
-use ring::signature::{ECDSA_P256_SHA256_FIXED, RSA_PKCS1_2048_8192_SHA256, UnparsedPublicKey};
 use serde_json::{Value, json};
 
 use crate::instance::Instance;

@@ -8,14 +8,13 @@ use rcgen::{
     ExtendedKeyUsagePurpose, IsCa, KeyPair, SigningKey as _, date_time_ymd,
 };
 use tokio_rustls::rustls::ServerConfig;
-use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
+use tokio_rustls::rustls::crypto::{CryptoProvider, aws_lc_rs};
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 /// Returns the `rustls` provider that Highwater uses.
-#[expect(deprecated, reason = "the post-quantum provider would add aws-lc to every build")]
 pub fn crypto_provider() -> CryptoProvider {
-    ring::default_provider()
+    aws_lc_rs::default_provider()
 }
 
 /// A certificate with its private key.
@@ -48,7 +47,7 @@ impl Certificate {
     pub fn server_config(&self) -> Arc<ServerConfig> {
         let config = ServerConfig::builder_with_provider(Arc::new(crypto_provider()))
             .with_safe_default_protocol_versions()
-            .expect("ring supports the default versions")
+            .expect("the provider supports the default versions")
             .with_no_client_auth()
             .with_single_cert(vec![self.cert_der()], self.key_der());
         Arc::new(config.expect("the key belongs to the certificate"))

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use ring::{digest, hmac, pbkdf2};
+use aws_lc_rs::{digest, hmac, pbkdf2};
 
 /// A SASL mechanism.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]

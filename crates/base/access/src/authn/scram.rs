@@ -2,7 +2,7 @@
 //!
 //! Like other brokers, Highwater implements the exchange itself. `scram-2` supports only SHA-256,
 //! `scram-rs` needs a password store and states that it is not open source, and `rsasl` includes
-//! every mechanism. The hashes, PBKDF2 and the comparison come from `ring` and `subtle`.
+//! every mechanism. The hashes, PBKDF2 and the comparison come from `aws-lc-rs` and `subtle`.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;

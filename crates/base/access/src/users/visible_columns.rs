@@ -1,6 +1,6 @@
 //! A snapshot of the tables and columns that a user may read.
 
-use ring::digest::{SHA256, digest};
+use aws_lc_rs::digest::{SHA256, digest};
 
 use crate::authz::grant::Grant;
 use crate::authz::operation::Operation::Read;

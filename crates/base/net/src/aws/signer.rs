@@ -1,25 +1,25 @@
 //! Signs URLs with Signature Version 4. Such a URL is the password of an IAM login.
 
 use std::fmt;
+use std::time::{Duration, SystemTime};
 
 use async_trait::async_trait;
+use aws_sigv4::http_request::{
+    SignableBody, SignableRequest, SignatureLocation, SigningSettings, sign,
+};
+use aws_sigv4::sign::v4::SigningParams;
 use http_body_util::BodyExt as _;
-use jiff::Timestamp;
 use object_store::RetryConfig;
 use object_store::aws::{AwsCredential, AwsCredentialProvider};
 use object_store::client::{
     HttpClient, HttpError as StoreError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use ring::{digest, hmac};
 
 use super::Credentials;
-use crate::http::{Client, HttpError, Request, causes};
+use crate::http::{Client, HttpError, Request, causes, percent_encode};
 
-const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 /// The validity of a URL. It is the longest that Amazon MSK and RDS accept.
-const EXPIRES_SECONDS: &str = "900";
-const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+const VALIDITY: Duration = Duration::from_mins(15);
 
 /// A `GET /` request to sign.
 #[derive(Clone, Copy, Debug)]
@@ -71,7 +71,9 @@ impl Signer {
     /// If the credentials cannot be fetched.
     pub async fn presign(&self, request: &Presigning<'_>) -> Result<String, SigningError> {
         match self.provider.get_credential().await {
-            Ok(keys) => Ok(presign(request, &keys, Timestamp::now())),
+            Ok(keys) => presign(request, &keys, SystemTime::now()).ok_or_else(|| {
+                SigningError::Unavailable(format!("{} is not a valid host", request.host))
+            }),
             Err(error) => Err(self.explain(&error)),
         }
     }
@@ -96,52 +98,38 @@ impl fmt::Debug for Signer {
     }
 }
 
-fn presign(request: &Presigning<'_>, keys: &AwsCredential, now: Timestamp) -> String {
-    let &Presigning { host, service, region, query } = request;
-    let time = now.strftime("%Y%m%dT%H%M%SZ").to_string();
-    let day = now.strftime("%Y%m%d").to_string();
-    let scope_parts = [day.as_str(), region, service, "aws4_request"];
-    let scope = scope_parts.join("/");
-    let credential = format!("{}/{scope}", keys.key_id);
+/// Returns `None` if the host cannot be part of a URL.
+fn presign(request: &Presigning<'_>, keys: &AwsCredential, now: SystemTime) -> Option<String> {
+    let AwsCredential { key_id, secret_key, token } = keys;
+    let identity = aws_credential_types::Credentials::new(
+        key_id,
+        secret_key,
+        token.clone(),
+        None,
+        "highwater",
+    )
+    .into();
+    let mut settings = SigningSettings::default();
+    settings.signature_location = SignatureLocation::QueryParams;
+    settings.expires_in = Some(VALIDITY);
+    let parameters = SigningParams::builder()
+        .identity(&identity)
+        .region(request.region)
+        .name(request.service)
+        .time(now)
+        .settings(settings)
+        .build()
+        .ok()?;
 
-    let mut parameters = vec![
-        ("X-Amz-Algorithm", ALGORITHM),
-        ("X-Amz-Credential", credential.as_str()),
-        ("X-Amz-Date", time.as_str()),
-        ("X-Amz-Expires", EXPIRES_SECONDS),
-        ("X-Amz-SignedHeaders", "host"),
-    ];
-    parameters.extend(keys.token.as_deref().map(|token| ("X-Amz-Security-Token", token)));
-    parameters.extend_from_slice(query);
-    parameters.sort_unstable();
-    let encoded: Vec<String> = parameters
-        .into_iter()
-        .map(|(name, value)| format!("{name}={}", utf8_percent_encode(value, RESERVED)))
-        .collect();
-    let query = encoded.join("&");
+    let pair = |(name, value): &(&str, &str)| format!("{name}={}", percent_encode(value));
+    let query: Vec<String> = request.query.iter().map(pair).collect();
+    let url = format!("https://{}/?{}", request.host, query.join("&"));
+    let signable = SignableRequest::new("GET", &url, std::iter::empty(), SignableBody::empty());
+    let (signature, _) = sign(signable.ok()?, &parameters.into()).ok()?.into_parts();
 
-    let canonical_request = format!("GET\n/\n{query}\nhost:{host}\n\nhost\n{}", sha256(""));
-    let text = format!("{ALGORITHM}\n{time}\n{scope}\n{}", sha256(&canonical_request));
-
-    // Each part of the scope narrows the key.
-    let mut key = format!("AWS4{}", keys.secret_key).into_bytes();
-    for part in scope_parts {
-        key = hmac_sha256(&key, part);
-    }
-    format!("{host}/?{query}&X-Amz-Signature={}", hex(&hmac_sha256(&key, &text)))
-}
-
-fn sha256(text: &str) -> String {
-    hex(digest::digest(&digest::SHA256, text.as_bytes()).as_ref())
-}
-
-fn hmac_sha256(key: &[u8], text: &str) -> Vec<u8> {
-    hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), text.as_bytes()).as_ref().to_vec()
-}
-
-fn hex(bytes: &[u8]) -> String {
-    let digits: Vec<String> = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-    digits.concat()
+    let mut signed = http::Request::get(url).body(()).ok()?;
+    signature.apply_to_request_http1x(&mut signed);
+    Some(format!("{}{}", request.host, signed.uri().path_and_query()?))
 }
 
 /// Carries the requests of a signer's provider.
@@ -192,7 +180,8 @@ mod tests {
             region: "eu-west-1",
             query: &[("Action", "kafka-cluster:Connect")],
         };
-        let now: Timestamp = "2026-01-02T03:04:05Z".parse().unwrap();
+        // 2026-01-02T03:04:05Z
+        let now = SystemTime::UNIX_EPOCH + Duration::from_secs(1_767_323_045);
 
         for (token, signature) in [
             (None, "fdc21ecde8028a3a0dcf28cb60f4d096ee5cc63d5679b3f5571d56dbaab0a0b0"),
@@ -206,8 +195,8 @@ mod tests {
                 secret_key: "s3cret".to_owned(),
                 token: token.map(str::to_owned),
             };
-            let url = presign(&request, &keys, now);
-            assert!(url.ends_with(&format!("&X-Amz-Signature={signature}")), "{url}");
+            let url = presign(&request, &keys, now).unwrap();
+            assert!(url.contains(&format!("&X-Amz-Signature={signature}")), "{url}");
         }
     }
 }

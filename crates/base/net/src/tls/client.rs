@@ -44,9 +44,7 @@ pub fn client_config(
     identity: Option<Identity>,
 ) -> Result<ClientConfig, Error> {
     let mut provider = Arc::unwrap_or_clone(super::provider());
-    if matches!(verification, Verification::None) {
-        provider.kx_groups.push(&P521);
-    }
+    provider.kx_groups.push(&P521);
     let algorithms = provider.signature_verification_algorithms;
     let key = identity.map(|identity| certified_key(identity, &provider)).transpose()?;
 

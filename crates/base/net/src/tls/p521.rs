@@ -1,4 +1,4 @@
-//! Key exchange on the curve P-521, which `ring` lacks.
+//! Key exchange on the curve P-521, which `rustls` lacks.
 //!
 //! In TLS 1.2, a server uses its P-521 certificate only if the client offers this curve (RFC 8422,
 //! section 5.1).

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use highwater_testkit::{Authority, Certificate, KeyType, Oddity, PrivateKey};
 
 use super::p521::P521;
-use super::rustls::crypto::ring;
+use super::rustls::crypto::aws_lc_rs;
 use super::rustls::sign::{CertifiedKey, Signer, SigningKey, SingleCertAndKey};
 use super::rustls::version::{TLS12, TLS13};
 use super::rustls::{
@@ -29,7 +29,7 @@ fn server(version: Version, shown: &Certificate, key: Arc<dyn SigningKey>) -> Se
 }
 
 fn key_of(certificate: &Certificate) -> Arc<dyn SigningKey> {
-    ring::sign::any_supported_type(&certificate.key_der()).unwrap()
+    aws_lc_rs::sign::any_supported_type(&certificate.key_der()).unwrap()
 }
 
 fn transfer(from: &mut Connection, to: &mut Connection) -> Result<(), Error> {
@@ -170,7 +170,7 @@ fn signed_handshake(
 }
 
 #[test]
-fn keys_and_schemes_that_ring_lacks_are_checked_too() {
+fn unusual_keys_and_schemes_are_checked_too() {
     let cases: [(KeyType, Version, &[u16]); 6] = [
         (KeyType::Ecdsa(256), &TLS12, &[0x0403, 0x0503, 0x0603]),
         (KeyType::Ecdsa(384), &TLS12, &[0x0403, 0x0503, 0x0603]),
@@ -202,7 +202,7 @@ fn a_short_rsa_key_with_pss_is_named() {
 fn a_server_may_insist_on_p521_for_the_key_exchange() {
     let shown = Certificate::self_signed(&["db"]);
     for version in [&TLS12, &TLS13] {
-        let mut provider = super::ring_provider();
+        let mut provider = aws_lc_rs::default_provider();
         provider.kx_groups = vec![&P521];
         let server = ServerConfig::builder_with_provider(Arc::new(provider))
             .with_protocol_versions(&[version])
@@ -210,6 +210,20 @@ fn a_server_may_insist_on_p521_for_the_key_exchange() {
             .with_no_client_auth()
             .with_single_cert(vec![shown.cert_der()], shown.key_der());
         assert_eq!(handshake(Verification::None, server.unwrap()), Ok(()));
+    }
+}
+
+#[test]
+fn verifying_modes_accept_a_p521_key() {
+    let authority = Authority::new("ca");
+    let key = PrivateKey::new(KeyType::Ecdsa(521));
+    let shown = authority.unusual("db", &key, Oddity::NoExtensions);
+    let mut roots = RootCertStore::empty();
+    roots.add(authority.der()).unwrap();
+
+    for version in [&TLS12, &TLS13] {
+        let server = server(version, &shown, key_of(&shown));
+        assert_eq!(handshake(Verification::Chain(roots.clone()), server), Ok(()));
     }
 }
 

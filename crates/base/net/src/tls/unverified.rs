@@ -3,8 +3,8 @@
 //! The server must still sign the handshake with the certificate's key. Otherwise a man in the
 //! middle could present the real server's certificate, and so defeat channel binding.
 //!
-//! `ring`, the provider of `rustls`, checks most signatures. The *extra* algorithms are those that
-//! it lacks, such as P-521 and short RSA keys; `aws-lc-rs` checks them.
+//! `rustls` checks most signatures. The *extra* algorithms are those that it lacks, for RSASSA-PSS
+//! keys and short RSA keys.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -19,9 +19,7 @@ use tokio_rustls::rustls::sign::public_key_to_spki;
 use tokio_rustls::rustls::{
     CertificateError, DigitallySignedStruct, Error, OtherError, SignatureScheme,
 };
-use x509_parser::oid_registry::{
-    OID_EC_P256, OID_NIST_EC_P384, OID_NIST_EC_P521, OID_PKCS1_RSASSAPSS,
-};
+use x509_parser::oid_registry::OID_PKCS1_RSASSAPSS;
 use x509_parser::public_key::PublicKey;
 use x509_parser::x509::SubjectPublicKeyInfo;
 
@@ -33,17 +31,14 @@ const RSA_PSS_PSS_SHA256: SignatureScheme = SignatureScheme::Unknown(0x0809);
 const RSA_PSS_PSS_SHA384: SignatureScheme = SignatureScheme::Unknown(0x080a);
 const RSA_PSS_PSS_SHA512: SignatureScheme = SignatureScheme::Unknown(0x080b);
 
-/// The length of the shortest RSA modulus that `ring` accepts.
+/// The length of the shortest RSA modulus that `rustls` accepts.
 const MIN_RSA_BYTES: usize = 256;
 
-/// The kinds of key for which `ring` lacks some algorithms.
+/// The kinds of key for which `rustls` lacks some algorithms.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum KeyKind {
     ShortRsa,
     RsaPss,
-    P256,
-    P384,
-    P521,
 }
 
 impl KeyKind {
@@ -54,12 +49,6 @@ impl KeyKind {
 
         match key.parsed().ok()? {
             PublicKey::RSA(rsa) if rsa.modulus.len() < MIN_RSA_BYTES => Some(Self::ShortRsa),
-            PublicKey::EC(_) => match key.algorithm.parameters.as_ref()?.as_oid().ok()? {
-                curve if curve == OID_EC_P256 => Some(Self::P256),
-                curve if curve == OID_NIST_EC_P384 => Some(Self::P384),
-                curve if curve == OID_NIST_EC_P521 => Some(Self::P521),
-                _ => None,
-            },
             _ => None,
         }
     }
@@ -67,16 +56,10 @@ impl KeyKind {
 
 type Algorithm = &'static dyn VerificationAlgorithm;
 
-/// Returns the algorithm for a TLS 1.2 signature that `ring` cannot check. In this version, an
-/// ECDSA scheme names only the hash function, and allows any curve.
+/// Returns the algorithm for a TLS 1.2 signature that `rustls` cannot check.
 fn extra_tls12_algorithm(key: KeyKind, scheme: SignatureScheme) -> Option<Algorithm> {
     use SignatureScheme as Scheme;
     Some(match (key, scheme) {
-        (KeyKind::P256, Scheme::ECDSA_NISTP521_SHA512) => &signature::ECDSA_P256_SHA512_ASN1,
-        (KeyKind::P384, Scheme::ECDSA_NISTP521_SHA512) => &signature::ECDSA_P384_SHA512_ASN1,
-        (KeyKind::P521, Scheme::ECDSA_NISTP256_SHA256) => &signature::ECDSA_P521_SHA256_ASN1,
-        (KeyKind::P521, Scheme::ECDSA_NISTP384_SHA384) => &signature::ECDSA_P521_SHA384_ASN1,
-        (KeyKind::P521, Scheme::ECDSA_NISTP521_SHA512) => &signature::ECDSA_P521_SHA512_ASN1,
         (KeyKind::ShortRsa, Scheme::RSA_PKCS1_SHA256) => {
             &signature::RSA_PKCS1_1024_8192_SHA256_FOR_LEGACY_USE_ONLY
         }
@@ -87,12 +70,9 @@ fn extra_tls12_algorithm(key: KeyKind, scheme: SignatureScheme) -> Option<Algori
     })
 }
 
-/// Returns the algorithm for a TLS 1.3 signature that `ring` cannot check.
+/// Returns the algorithm for a TLS 1.3 signature that `rustls` cannot check.
 fn extra_tls13_algorithm(key: KeyKind, scheme: SignatureScheme) -> Option<Algorithm> {
     Some(match (key, scheme) {
-        (KeyKind::P521, SignatureScheme::ECDSA_NISTP521_SHA512) => {
-            &signature::ECDSA_P521_SHA512_ASN1
-        }
         (KeyKind::RsaPss, RSA_PSS_PSS_SHA256) => &signature::RSA_PSS_2048_8192_SHA256,
         (KeyKind::RsaPss, RSA_PSS_PSS_SHA384) => &signature::RSA_PSS_2048_8192_SHA384,
         (KeyKind::RsaPss, RSA_PSS_PSS_SHA512) => &signature::RSA_PSS_2048_8192_SHA512,
@@ -100,7 +80,7 @@ fn extra_tls13_algorithm(key: KeyKind, scheme: SignatureScheme) -> Option<Algori
     })
 }
 
-/// Checks a signature for which `ring` has no algorithm. Returns `None` for any other signature.
+/// Checks a signature for which `rustls` has no algorithm. Returns `None` for any other signature.
 fn verify_extra(
     choose: fn(KeyKind, SignatureScheme) -> Option<Algorithm>,
     key: &SubjectPublicKeyInfo<'_>,
@@ -113,7 +93,7 @@ fn verify_extra(
             let key = UnparsedPublicKey::new(algorithm, &key.subject_public_key.data);
             Some(signature_result(key.verify(message, signed.signature()).is_ok()))
         }
-        // `ring` would report an invalid signature, which hides the real cause.
+        // `rustls` would report an invalid signature, which hides the real cause.
         None if kind == KeyKind::ShortRsa => {
             Some(Err(CertificateError::Other(OtherError(Arc::new(ShortRsaKey))).into()))
         }
@@ -192,12 +172,7 @@ impl ServerCertVerifier for AnyCertificate {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         let mut schemes = self.algorithms.supported_schemes();
-        schemes.extend([
-            SignatureScheme::ECDSA_NISTP521_SHA512,
-            RSA_PSS_PSS_SHA256,
-            RSA_PSS_PSS_SHA384,
-            RSA_PSS_PSS_SHA512,
-        ]);
+        schemes.extend([RSA_PSS_PSS_SHA256, RSA_PSS_PSS_SHA384, RSA_PSS_PSS_SHA512]);
         schemes
     }
 }

@@ -1,5 +1,6 @@
 //! The form that creates or edits a stream, with the preview of what it would deliver.
 
+use aws_lc_rs::digest::{SHA256, digest};
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Redirect};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
@@ -7,7 +8,6 @@ use highwater_access::{Operation, Resource};
 use highwater_api::streams::{PreviewRecord, StreamPreview, StreamStatus};
 use highwater_api::topics::TopicList;
 use highwater_pipeline_traits::text::segment;
-use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
 
 use super::form::{self, StreamForm};

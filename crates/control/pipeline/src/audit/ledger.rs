@@ -7,11 +7,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use highwater_pipeline_traits::ConnectorState;
 use highwater_pipeline_traits::kind::Settings;
 use highwater_pipeline_traits::text::hex;
 use highwater_verify::Cursor;
-use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

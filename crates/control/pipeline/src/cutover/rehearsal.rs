@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
+use aws_lc_rs::digest::{SHA256, digest};
 use highwater_pipeline_traits::Client;
 use highwater_pipeline_traits::connector::{Connector, Pipeline};
 use highwater_pipeline_traits::error::{CommandError, Exit};
@@ -17,7 +18,6 @@ use highwater_pipeline_traits::remedy::RETRY;
 use highwater_pipeline_traits::text::hex;
 use highwater_pipeline_traits::units::duration;
 use highwater_verify::{Changes, DifferenceKind, Listed, NoteKind, Options, RowEffect, TableName};
-use ring::digest::{SHA256, digest};
 use serde_json::json;
 
 use super::{CutoverReport, CutoverRun, STILL_REPLICATING, decision, trail};

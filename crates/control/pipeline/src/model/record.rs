@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use aws_lc_rs::digest::{SHA256, digest};
 use highwater_api::cutover::{CutoverStage, CutoverState, Promotion};
 use highwater_api::lifecycle::{Phase, PlanStep};
 use highwater_api::warnings::Acknowledgement;
 use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::kind::Settings;
 use highwater_pipeline_traits::text::{hex, shell_word};
-use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

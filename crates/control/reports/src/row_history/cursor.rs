@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use highwater_cdc::decode::{DedupState, LaneMark};
 use highwater_connector::Generation;
 use highwater_pipeline_traits::error::CommandError;
-use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::json;
 

@@ -48,7 +48,7 @@ impl Conversion<'_> {
             },
             Kind::Temporal { .. } | Kind::Zoned => self.convert_time(&text),
             Kind::Binary if !text.starts_with("\\x") => {
-                Some(text.bytes().fold("\\x".to_owned(), |hex, it| hex + &format!("{it:02x}")))
+                Some(format!("\\x{}", base16ct::lower::encode_string(text.as_bytes())))
             }
             _ if self.target.type_name == "uuid" => Some(text.to_ascii_lowercase()),
             _ => match self.rules.nul.replacement() {

@@ -18,6 +18,7 @@ use highwater_connector::{
     Attempt, AttemptContent, ConnectorError, LogRecord, SampleRow, SinkContext, TopicPartition,
     name_parts,
 };
+use highwater_net::http::percent_encode;
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use serde_json::json;
@@ -30,7 +31,7 @@ use crate::engine::{Engine, EngineState};
 use crate::error;
 use crate::manual::{self, ManualSender};
 use crate::message::{Message, Route, hashed_id};
-use crate::path::{PathValues, encoded};
+use crate::path::PathValues;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
@@ -227,7 +228,7 @@ impl DocumentSender {
         let operation = if is_delete { "delete" } else { "upsert" };
         let headers = vec![
             ("highwater-operation", operation.to_owned()),
-            ("highwater-table", encoded(table)),
+            ("highwater-table", percent_encode(table)),
         ];
         self.serial += 1;
         Ok(Message {

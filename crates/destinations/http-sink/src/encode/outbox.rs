@@ -20,6 +20,7 @@ use highwater_cdc::rules::events::outbox::message::TrailMessage;
 use highwater_cdc::rules::events::outbox::{Outbox, OutboxEvent};
 use highwater_cdc::rules::{Aliases, RowFormat};
 use highwater_connector::{LogRecord, SinkRecord, name_parts};
+use highwater_net::http::percent_encode;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
@@ -27,7 +28,7 @@ use super::rewrite::object;
 use super::simple::bad_record;
 use super::{EncodeError, Encoder, decode};
 use crate::message::{Message, Route};
-use crate::path::{PathValues, encoded};
+use crate::path::PathValues;
 
 /// Servers commonly accept 8 kB for all headers together.
 const MAX_HEADER_BYTES: usize = 1024;
@@ -54,7 +55,7 @@ fn attributes(event: &OutboxEvent) -> [Attribute<'_>; 4] {
 fn headers(event: &OutboxEvent) -> Result<Vec<(&'static str, String)>, String> {
     let mut headers = vec![("highwater-operation", "outbox".to_owned())];
     for Attribute { header, member, value } in attributes(event) {
-        let Some(value) = value.map(encoded) else { continue };
+        let Some(value) = value.map(percent_encode) else { continue };
         if value.len() > MAX_HEADER_BYTES {
             return Err(format!("needs more than {MAX_HEADER_BYTES} bytes for its {member}"));
         }

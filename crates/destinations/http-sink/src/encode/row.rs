@@ -4,12 +4,12 @@ use highwater_cdc::decode::{ChangeEvent, Image, Operation};
 use highwater_cdc::rules::RowFormat;
 use highwater_cdc::rules::events::FilterTransition;
 use highwater_cdc::schema::CHANGES_REPLACED;
+use highwater_net::http::percent_encode;
 use serde_json::value::RawValue;
 
 use super::key_image;
 use super::omitted::listed_columns;
 use super::rewrite::object;
-use crate::path::encoded;
 use crate::settings::{Mode, RULES, Settings};
 
 /// One request of a change.
@@ -135,10 +135,10 @@ impl RequestPart {
             Operation::SnapshotRow => "read",
             _ => "delete",
         };
-        let omitted: Vec<_> = self.omitted(change).into_iter().map(encoded).collect();
+        let omitted: Vec<_> = self.omitted(change).into_iter().map(percent_encode).collect();
         let mut headers = vec![
             ("highwater-operation", operation.to_owned()),
-            ("highwater-table", encoded(change.qualified_table().unwrap_or_default())),
+            ("highwater-table", percent_encode(change.qualified_table().unwrap_or_default())),
             ("highwater-omitted", omitted.join(",")),
             ("highwater-filter", transition.map_or("", FilterTransition::name).to_owned()),
         ];

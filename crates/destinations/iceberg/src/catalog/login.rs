@@ -2,9 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use highwater_net::http::Request;
 use highwater_net::http::header::CONTENT_TYPE;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use highwater_net::http::{Request, percent_encode};
 use serde_json::Value;
 
 use crate::error::{Error, Result};
@@ -47,7 +46,7 @@ impl OAuth2 {
             ("scope", &self.scope),
         ];
         for (name, value) in fields.iter().filter(|(_, value)| !value.is_empty()) {
-            form += &format!("&{name}={}", url_encode(value));
+            form += &format!("&{name}={}", percent_encode(value));
         }
 
         let request =
@@ -78,13 +77,6 @@ impl OAuth2 {
 
 pub(super) fn is_transient(status: http::StatusCode) -> bool {
     matches!(status.as_u16(), 408 | 429 | 500..)
-}
-
-/// Encodes a path segment, a query parameter or a form field.
-pub(super) fn url_encode(text: &str) -> String {
-    const RESERVED: &AsciiSet =
-        &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
-    utf8_percent_encode(text, RESERVED).to_string()
 }
 
 impl From<http::Error> for Error {

@@ -2,12 +2,13 @@
 
 use std::sync::{Arc, Weak};
 
+use highwater_net::http::percent_encode;
+use highwater_net::http::percent_encode;
 use highwater_net::http::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use super::login::url_encode;
 use super::name::escape;
 use super::rest_client::{Reply, RestClient};
 use super::vended::{StorageCredential, lease_all};
@@ -61,7 +62,7 @@ impl RestCatalog {
         let RestSettings { uri, prefix, .. } = &settings;
         let mut url = format!("{uri}/v1/config");
         if !warehouse.is_empty() {
-            url += &format!("?warehouse={}", url_encode(warehouse));
+            url += &format!("?warehouse={}", percent_encode(warehouse));
         }
 
         let config: Value = client.send(&Method::GET, &url, None)?.json()?;
@@ -84,14 +85,14 @@ impl RestCatalog {
     }
 
     fn namespace_url(&self, namespace: &str) -> String {
-        format!("{}/namespaces/{}", self.base, url_encode(&escape(namespace)))
+        format!("{}/namespaces/{}", self.base, percent_encode(&escape(namespace)))
     }
 
     fn table_url(&self, name: &TableName) -> String {
         format!(
             "{}/tables/{}",
             self.namespace_url(&name.namespace),
-            url_encode(&escape(&name.name))
+            percent_encode(&escape(&name.name))
         )
     }
 

@@ -133,20 +133,7 @@ fn months(days: i64) -> i64 {
 
 /// The 32-bit Murmur3 hash for x86 with seed 0, which the specification prescribes for buckets.
 fn murmur3(bytes: &[u8]) -> i32 {
-    let scramble =
-        |word: u32| word.wrapping_mul(0xcc9e_2d51).rotate_left(15).wrapping_mul(0x1b87_3593);
-    let (words, tail) = bytes.as_chunks();
-    let mut hash = words.iter().fold(0_u32, |hash, word| {
-        (hash ^ scramble(u32::from_le_bytes(*word)))
-            .rotate_left(13)
-            .wrapping_mul(5)
-            .wrapping_add(0xe654_6b64)
-    });
-    hash ^= scramble(tail.iter().rev().fold(0, |word, byte| word << 8 | u32::from(*byte)));
-    hash ^= bytes.len() as u32;
-    hash = (hash ^ hash >> 16).wrapping_mul(0x85eb_ca6b);
-    hash = (hash ^ hash >> 13).wrapping_mul(0xc2b2_ae35);
-    (hash ^ hash >> 16).cast_signed()
+    murmur3::murmur3_32_of_slice(bytes, 0).cast_signed()
 }
 
 #[cfg(test)]

@@ -1,29 +1,12 @@
 //! Key-based partitioning, compatible with Kafka's Java clients and Debezium.
 
+use murmur2::{KAFKA_SEED, murmur2};
+
 /// Returns a key's partition from its murmur2 hash without the sign bit, like the Java client's
 /// `BuiltInPartitioner.partitionForKey`. Returns 0 if `partitions` is 0.
 pub fn partition_of(key: &[u8], partitions: i32) -> i32 {
-    let positive = (murmur2(key) & 0x7fff_ffff) as i32;
+    let positive = (murmur2(key, KAFKA_SEED) & 0x7fff_ffff) as i32;
     positive.checked_rem(partitions).unwrap_or_default()
-}
-
-/// Computes Austin Appleby's MurmurHash2 with Kafka's seed (`org.apache.kafka.common.utils.Utils`).
-fn murmur2(bytes: &[u8]) -> u32 {
-    const SEED: u32 = 0x9747_b28c;
-    const M: u32 = 0x5bd1_e995;
-    let mut hash = SEED ^ bytes.len() as u32;
-    let (words, rest) = bytes.as_chunks::<4>();
-    for word in words {
-        let mut k = u32::from_le_bytes(*word).wrapping_mul(M);
-        k = (k ^ (k >> 24)).wrapping_mul(M);
-        hash = hash.wrapping_mul(M) ^ k;
-    }
-    if !rest.is_empty() {
-        let tail = rest.iter().rev().fold(0, |tail, byte| (tail << 8) | u32::from(*byte));
-        hash = (hash ^ tail).wrapping_mul(M);
-    }
-    hash = (hash ^ (hash >> 13)).wrapping_mul(M);
-    hash ^ (hash >> 15)
 }
 
 #[cfg(test)]
@@ -42,7 +25,7 @@ mod tests {
             ("abc", 479_470_107),
         ];
         for (text, hash) in known {
-            assert_eq!(murmur2(text.as_bytes()) as i32, hash, "{text}");
+            assert_eq!(murmur2(text.as_bytes(), KAFKA_SEED) as i32, hash, "{text}");
         }
     }
 

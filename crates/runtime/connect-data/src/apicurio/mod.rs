@@ -10,10 +10,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use highwater_config::Problem;
-use parking_lot::Mutex;
 
 use crate::avro::AvroSchema;
-use crate::cache::Cache;
+use crate::cache::{Cache, new_cache};
 use crate::error::DataError;
 use crate::json::JsonConverter;
 use crate::logical;
@@ -95,11 +94,11 @@ pub struct ApicurioConverter {
     json_reader: JsonConverter,
     /// A cache of registered schemas, keyed by topic and the Connect schema's memory address. Each
     /// entry keeps its Connect schema alive, so that the address cannot be reused.
-    by_identity: Mutex<Cache<(String, usize), (Schema, Registered)>>,
+    by_identity: Cache<(String, usize), (Schema, Registered)>,
     /// A cache of registered schemas, keyed by topic and schema text. It is needed because some
     /// transforms build a new schema instance for every record.
-    by_text: Mutex<Cache<(String, Arc<str>), Registered>>,
-    by_id: Mutex<Cache<SchemaId, StoredSchema>>,
+    by_text: Cache<(String, Arc<str>), Registered>,
+    by_id: Cache<SchemaId, StoredSchema>,
 }
 
 impl ApicurioConverter {
@@ -119,9 +118,9 @@ impl ApicurioConverter {
             json_writer: json(false)?,
             json_reader: json(true)?,
             options,
-            by_identity: Mutex::new(Cache::new(CACHED_SCHEMAS)),
-            by_text: Mutex::new(Cache::new(CACHED_SCHEMAS)),
-            by_id: Mutex::new(Cache::new(CACHED_SCHEMAS)),
+            by_identity: new_cache(CACHED_SCHEMAS),
+            by_text: new_cache(CACHED_SCHEMAS),
+            by_id: new_cache(CACHED_SCHEMAS),
         })
     }
 

@@ -8,10 +8,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use highwater_config::{ConfigDef, Problem};
-use parking_lot::Mutex;
 
 use crate::avro_converter::{self, AvroConverter};
-use crate::cache::Cache;
+use crate::cache::{Cache, new_cache};
 use crate::error::DataError;
 use crate::json::JsonConverter;
 use crate::plain;
@@ -52,11 +51,11 @@ enum DataFormat {
 /// A cache of derived schemas, keyed by the original schema's memory address and a name. Each entry
 /// keeps the original alive, so that the address cannot be reused.
 #[derive(Debug)]
-struct DerivedSchemas(Mutex<Cache<(usize, String), [Schema; 2]>>);
+struct DerivedSchemas(Cache<(usize, String), [Schema; 2]>);
 
 impl DerivedSchemas {
     fn new() -> Self {
-        Self(Mutex::new(Cache::new(CACHED_SCHEMAS)))
+        Self(new_cache(CACHED_SCHEMAS))
     }
 
     fn get(

@@ -9,11 +9,10 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
 use serde_json::Value as Json;
 use serde_json::value::RawValue;
 
-use crate::cache::Cache;
+use crate::cache::{Cache, new_cache};
 use crate::error::DataError;
 use crate::schema::Schema;
 use crate::value::{SchemaAndValue, Value};
@@ -66,10 +65,10 @@ pub struct JsonConverter {
     /// The schema of `schema.content`.
     fixed_schema: Option<Schema>,
     /// Parsed schemas, by their JSON text.
-    read: Mutex<Cache<Box<str>, Schema>>,
+    read: Cache<Box<str>, Schema>,
     /// A cache of serialized schemas, keyed by each schema's memory address. Each entry keeps its
     /// schema alive, so that the address cannot be reused.
-    serialized_schemas: Mutex<Cache<usize, Written>>,
+    serialized_schemas: Cache<usize, Written>,
 }
 
 impl JsonConverter {
@@ -85,8 +84,8 @@ impl JsonConverter {
             _ => None,
         };
         let size = options.schemas_cache_size;
-        let read = Mutex::new(Cache::new(size));
-        let serialized_schemas = Mutex::new(Cache::new(size));
+        let read = new_cache(size);
+        let serialized_schemas = new_cache(size);
         Ok(Self { options, fixed_schema, read, serialized_schemas })
     }
 

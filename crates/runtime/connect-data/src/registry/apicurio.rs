@@ -2,13 +2,14 @@
 
 use std::collections::HashMap;
 
+use highwater_net::http::percent_encode;
 use highwater_net::http::{Method, StatusCode};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value as Json, json};
 
 use super::exchange::Call;
-use super::{Registry, bad_response, escaped, rejected};
+use super::{Registry, bad_response, rejected};
 use crate::error::DataError;
 
 const MEDIA_TYPE: &str = "application/json";
@@ -87,7 +88,7 @@ pub(crate) struct Artifact {
 
 impl Artifact {
     fn path(&self) -> String {
-        format!("/groups/{}/artifacts/{}", escaped(&self.group), escaped(&self.id))
+        format!("/groups/{}/artifacts/{}", percent_encode(&self.group), percent_encode(&self.id))
     }
 }
 
@@ -113,7 +114,7 @@ pub(crate) struct Apicurio {
 impl Apicurio {
     /// Returns the ids of an artifact's version, or `None` if the registry does not have it.
     pub(crate) async fn ids_of(&self, artifact: &Artifact) -> Result<Option<Ids>, DataError> {
-        let rest = match (self.api, artifact.version.as_deref().map(escaped)) {
+        let rest = match (self.api, artifact.version.as_deref().map(percent_encode)) {
             (Version::Two, None) => "/meta".to_owned(),
             (Version::Two, Some(version)) => format!("/versions/{version}/meta"),
             (Version::Three, None) => "/versions/branch=latest".to_owned(),
@@ -138,8 +139,8 @@ impl Apicurio {
         let path = format!(
             "/search/versions?canonical=true&artifactType={}&groupId={}&artifactId={}",
             self.artifact_type,
-            escaped(&artifact.group),
-            escaped(&artifact.id)
+            percent_encode(&artifact.group),
+            percent_encode(&artifact.id)
         );
         let results: Option<Results> = self.find(&post(path, schema)).await?;
         Ok(results.and_then(|results| results.versions.first().copied()))
@@ -155,7 +156,7 @@ impl Apicurio {
         struct Created {
             version: Ids,
         }
-        let path = format!("/groups/{}/artifacts?canonical=false", escaped(&artifact.group));
+        let path = format!("/groups/{}/artifacts?canonical=false", percent_encode(&artifact.group));
         if self.api == Version::Two {
             let mut call = post(path + "&ifExists=RETURN_OR_UPDATE", schema);
             call.headers.push(("X-Registry-ArtifactId", artifact.id.clone()));
@@ -202,7 +203,7 @@ impl Apicurio {
             }
             let group = group_id.unwrap_or_else(|| DEFAULT_GROUP.to_owned());
             let artifact = Artifact { group, id: artifact_id, version: None };
-            let path = format!("{}/versions/{}", artifact.path(), escaped(&version));
+            let path = format!("{}/versions/{}", artifact.path(), percent_encode(&version));
             let content = if self.api == Version::Two { "" } else { "/content" };
             definitions.insert(name, self.json(&get(format!("{path}{content}"))).await?);
             pending.extend(self.json::<Vec<Reference>>(&get(path + "/references")).await?);

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_net::Backoff;
-use highwater_net::http::{Client, Method, StatusCode};
+use highwater_net::http::{Client, Method, StatusCode, percent_encode};
 use serde_json::{Value as Json, json};
 
 use crate::error::DataError;
@@ -76,7 +76,7 @@ impl Registry {
         register: bool,
     ) -> Result<u32, DataError> {
         let versions = if register { "/versions" } else { "" };
-        let path = format!("/subjects/{}{versions}", escaped(subject));
+        let path = format!("/subjects/{}{versions}", percent_encode(subject));
         let body = json!({ "schema": schema });
         let answer = self.call(Method::POST, &path, Some(&body)).await?;
         let id = answer.get("id").and_then(Json::as_u64).and_then(|id| u32::try_from(id).ok());
@@ -197,18 +197,4 @@ fn describe_response(status: StatusCode, text: &[u8]) -> String {
 
 fn bad_response(path: &str, what: &str) -> DataError {
     DataError::RegistryRefused(format!("the schema registry responded to {path} with {what}"))
-}
-
-/// Percent-encodes a path segment.
-fn escaped(text: &str) -> String {
-    let mut path = String::new();
-    for byte in text.bytes() {
-        match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => {
-                path.push(char::from(byte))
-            }
-            _ => path.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    path
 }

@@ -6,12 +6,13 @@
 
 use std::sync::atomic::Ordering;
 
+use highwater_net::http::percent_encode;
 use highwater_net::http::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::Value as Json;
 
 use super::exchange::Call;
-use super::{MEDIA_TYPE, Registry, escaped, rejected};
+use super::{MEDIA_TYPE, Registry, rejected};
 use crate::error::DataError;
 
 /// One version of a subject.
@@ -31,7 +32,7 @@ pub enum SubjectAccess {
 }
 
 fn latest_path(subject: &str) -> String {
-    format!("/subjects/{}/versions/latest", escaped(subject))
+    format!("/subjects/{}/versions/latest", percent_encode(subject))
 }
 
 /// Treats a refusal as a missing schema. A login may have only the right to register, and any other

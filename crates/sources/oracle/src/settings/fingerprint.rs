@@ -40,7 +40,7 @@ pub fn fingerprint(config: &Config) -> String {
         hash.update(value.len().to_le_bytes());
         hash.update(value);
     }
-    hash.finalize().iter().take(8).map(|byte| format!("{byte:02x}")).collect()
+    base16ct::lower::encode_string(&hash.finalize()[..8])
 }
 
 #[cfg(test)]

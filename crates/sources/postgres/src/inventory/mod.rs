@@ -409,7 +409,7 @@ impl Inventory {
             pending.extend(&parts.inner);
         }
         let highest = highest?;
-        Some((highest, hash.finalize().iter().take(8).map(|byte| format!("{byte:02x}")).collect()))
+        Some((highest, base16ct::lower::encode_string(&hash.finalize()[..8])))
     }
 }
 

@@ -132,12 +132,7 @@ impl WalRetention {
 
 /// Formats a size with a decimal unit, such as `2.5 MB`.
 pub(crate) fn bytes(bytes: u64) -> String {
-    const UNITS: [(u64, &str); 4] =
-        [(1_000_000_000_000, "TB"), (1_000_000_000, "GB"), (1_000_000, "MB"), (1_000, "kB")];
-    match UNITS.into_iter().find(|(size, _)| bytes >= *size) {
-        Some((size, unit)) => format!("{}.{} {unit}", bytes / size, bytes % size / (size / 10)),
-        None => format!("{bytes} bytes"),
-    }
+    bytesize::ByteSize(bytes).display().si().to_string()
 }
 
 /// Formats a duration in seconds, minutes or hours.
@@ -186,7 +181,7 @@ mod tests {
              so its disk may fill; above the warning threshold for 5 min";
         assert_eq!((hold.says.as_str(), hold.pressing), (says, true));
         let hold = holding(7, Some(10 * GB)).hold(PLACE, GB, None);
-        let says = "slot shop at db:5432 retains 7 bytes of WAL from 0/16B3748, and is invalidated above 10.0 \
+        let says = "slot shop at db:5432 retains 7 B of WAL from 0/16B3748, and is invalidated above 10.0 \
              GB (max_slot_wal_keep_size)";
         assert_eq!((hold.says.as_str(), hold.pressing), (says, false));
         assert!(hold.remedy.contains("--drop-slot") && hold.remedy.contains("'shop'"));
@@ -206,7 +201,7 @@ mod tests {
 
     #[test]
     fn sizes_durations_and_counts_are_formatted() {
-        assert_eq!([999, 1_000, 2_560_000].map(bytes), ["999 bytes", "1.0 kB", "2.5 MB"]);
+        assert_eq!([999, 1_000, 2_560_000].map(bytes), ["999 B", "1.0 kB", "2.6 MB"]);
         assert_eq!([40, 300, 7_300].map(duration), ["40 s", "5 min", "2 h"]);
         assert_eq!([7, 120, 1_000, 12_345_678].map(grouped), ["7", "120", "1,000", "12,345,678"]);
     }

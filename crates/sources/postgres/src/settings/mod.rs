@@ -319,7 +319,7 @@ pub(crate) fn fingerprint(config: &Config) -> String {
     let Skipped { insert, update, delete, truncate } = Skipped::of(config);
     let skipped = [(insert, "c"), (update, "u"), (delete, "d"), (truncate, "t")];
     skipped.into_iter().filter(|(is_skipped, _)| *is_skipped).for_each(|(_, letter)| add(letter));
-    hash.finalize().iter().take(8).map(|byte| format!("{byte:02x}")).collect()
+    base16ct::lower::encode_string(&hash.finalize()[..8])
 }
 
 fn login(config: &Config) -> Result<Login, ConnectorError> {

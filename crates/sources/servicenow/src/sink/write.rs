@@ -97,7 +97,7 @@ pub(super) fn derived_id(
 ) -> String {
     let hash =
         Sha256::digest(format!("{table} {} {} {offset} {timestamp}", from.topic, from.partition));
-    hash.iter().take(16).map(|byte| format!("{byte:02x}")).collect()
+    base16ct::lower::encode_string(&hash[..16])
 }
 
 /// Returns the value of a record header as trimmed text. If the converted value is not text, the

@@ -349,7 +349,7 @@ fn alias_setting<'a>(config: &'a Config, alias: &str, key: &str) -> &'a str {
 /// Returns a hash of the settings that determine which rows are read.
 fn fingerprint(table: &str, query: &str, keeps_domain: bool) -> String {
     let hash = Sha256::digest(format!("{table}\n{}\n{keeps_domain}", query.trim()));
-    format!("sha256:{}", hash.iter().map(|byte| format!("{byte:02x}")).collect::<String>())
+    format!("sha256:{}", base16ct::lower::encode_string(&hash))
 }
 
 /// Rejects `snow.table.<alias>.*` keys whose alias is not listed in `snow.tables`, because a

@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
+use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _};
 use base64::prelude::*;
 use highwater_connector::text::{row_data, show_row_data};
 use highwater_connector::{AllowedPaths, SourceConnector as _};
 use highwater_servicenow::Instances;
 use highwater_servicenow_sim::{Fault, converse, row, serve};
 use highwater_testkit::Certificate;
-use ring::rand::SystemRandom;
-use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -75,7 +74,7 @@ async fn an_api_key_or_a_jwt_logs_in() {
         (World::new(1), [(); 2].map(|()| Certificate::self_signed(&["a"])));
     world.fill(1, 1, "open");
     let (algorithm, der) = (&ECDSA_P256_SHA256_FIXED_SIGNING, known.key_der());
-    let pair = EcdsaKeyPair::from_pkcs8(algorithm, der.secret_der(), &SystemRandom::new()).unwrap();
+    let pair = EcdsaKeyPair::from_pkcs8(algorithm, der.secret_der()).unwrap();
     world.instance().switches.jwt_public_key = BASE64_STANDARD.encode(pair.public_key());
     let jwt = format!("{OAUTH}; snow.oauth.grant.type=jwt_bearer; snow.oauth.jwt.private.key");
     let cases = [

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use aws_lc_rs::hmac;
 use highwater_connector::{Config, ConfigKey, Importance, KeyType, Problem, keys, name_parts};
-use ring::hmac;
 use serde::{Deserialize, Serialize};
 
 use super::error::{ShapeError, ShapeRule};

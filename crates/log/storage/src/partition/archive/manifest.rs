@@ -7,6 +7,7 @@
 
 use std::path::{Path, PathBuf};
 
+use base16ct::lower::encode_string as hex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -220,10 +221,6 @@ pub(crate) fn parse<T: Serialize + DeserializeOwned>(
         return Err(CopyError::damaged(path, "checksum mismatch".to_owned()));
     }
     Ok(sealed.content)
-}
-
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]

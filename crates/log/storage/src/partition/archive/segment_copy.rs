@@ -6,11 +6,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use base16ct::lower::encode_string as hex;
 use highwater_protocol::records::BatchHeader;
 use sha2::{Digest, Sha256};
 
 use super::error::CopyError;
-use super::manifest::{FileManifest, SegmentManifest, hex};
+use super::manifest::{FileManifest, SegmentManifest};
 use crate::LogError;
 use crate::disk::atomic_file;
 use crate::disk::file_name::{self, FileKind};

@@ -154,7 +154,7 @@ impl Journal {
                     let Some(masks) = masks(settings, &[name], class, field) else { continue };
                     let shown = masked(&probe, &masks).unwrap_or_default();
                     let digest = Sha256::digest(format!("{name} {class} {field} {shown}"));
-                    scope.insert(digest.iter().take(8).map(|byte| format!("{byte:02x}")).collect());
+                    scope.insert(base16ct::lower::encode_string(&digest[..8]));
                 }
             }
         }

@@ -11,7 +11,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ring::hmac;
+use aws_lc_rs::hmac;
 use serde_json::{Number, Value};
 
 use super::TextHash;

@@ -9,11 +9,11 @@ mod template;
 #[cfg(test)]
 mod tests;
 
+use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use highwater_connect_data::json_string::{self, Escapes};
 use highwater_connector::{Column, Dialect};
-use ring::hmac;
 use uuid::Uuid;
 
 use self::document::DocumentMask;

@@ -13,7 +13,7 @@
 
 use std::ops::RangeInclusive;
 
-use ring::hmac;
+use aws_lc_rs::hmac;
 
 const ROUNDS: u8 = 10;
 
