@@ -18,6 +18,7 @@ mod config;
 pub mod files;
 mod suggestion;
 mod url_password;
+pub mod yaml;
 
 pub use config::{Config, ConfigDef, ConfigKey, Importance, KeyType, Problem, patterns};
 pub use suggestion::nearest;

@@ -72,7 +72,7 @@ pub use header::states::{ColumnStates, STATES_HEADER};
 pub use header::tail::{TAIL_HEADER, Tail, TailEntry};
 pub use highwater_config::{
     Config, ConfigDef, ConfigKey, Importance, KeyType, Problem, files, is_connection_string, keys,
-    mask_connection_string, mask_url_passwords, nearest, patterns, url_passwords,
+    mask_connection_string, mask_url_passwords, nearest, patterns, url_passwords, yaml,
 };
 pub use highwater_connect_data::{
     DataError, Decimal, Header, Logical, Schema, SchemaAndValue, Struct, Type, Value, json_string,

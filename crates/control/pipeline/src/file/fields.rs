@@ -189,7 +189,7 @@ pub(super) fn mapping(node: YamlNode, subject: &str) -> Result<Vec<(String, Yaml
 
 pub(super) fn text(YamlNode { line, content }: YamlNode, subject: &str) -> Result<Text> {
     match content {
-        YamlContent::Text { text, is_plain: true } if text.starts_with(['“', '‘', '„']) => {
+        YamlContent::Text { text, is_plain: true, .. } if text.starts_with(['“', '‘', '„']) => {
             Err(Mistake::new(line, format!("{subject} has typographic quotes"), "use \" or '"))
         }
         YamlContent::Text { text, .. } => Ok(Text { value: text, line }),

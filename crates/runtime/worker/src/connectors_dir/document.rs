@@ -4,10 +4,10 @@
 
 use std::fmt;
 
+use highwater_connector::yaml::{self, YamlContent, YamlError, YamlNode};
 use highwater_kafka_client::properties;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
-use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle, ScanError, Span};
 
 const MAX_DEPTH: usize = 8;
 const MAX_KEY_BYTES: usize = 1024;
@@ -24,6 +24,7 @@ pub(super) struct Entry {
 pub(super) const NULL: &str =
     "is null or has no value; remove the key, or write \"\" for an empty value";
 const NESTED: &str = "must be a string or a list of strings";
+const ANCHOR: &str = "begins with &, which YAML does not read as text; put the value in quotes";
 
 fn entry(line: usize, path: Vec<String>, value: Result<String, &'static str>) -> Entry {
     Entry { line, path, value, lost_backslash: false }
@@ -161,106 +162,53 @@ fn json_error(text: &str, error: &serde_json::Error) -> String {
 }
 
 pub(super) fn of_yaml(text: &str) -> Result<Vec<Entry>, String> {
-    let event = |parsed: Result<(Event<'_>, Span), _>| {
-        parsed.map(|(event, span)| (event.into_owned(), span.start.line()))
-    };
-    let events: Result<Vec<_>, _> = Parser::new_from_str(text).map(event).collect();
-    let mut events = events
-        .map_err(|error: ScanError| yaml_error(text, error.marker().line(), &error.info()))?;
-    events.retain(|(event, _)| {
-        event.is_node() || matches!(event, Event::MappingEnd { .. } | Event::SequenceEnd { .. })
-    });
-    let mut reader = YamlReader { events: events.into_iter(), entries: Vec::new() };
-    match reader.events.next() {
-        Some((Event::MappingStart { .. }, _)) => reader.mapping(&[])?,
-        _ => {
-            return Err(
-                "the file must contain a YAML mapping, with lines such as name: shop".to_owned()
-            );
+    let documents = yaml::documents(text, &[]).map_err(|error| yaml_error(text, &error))?;
+    let mut entries = Vec::new();
+    match documents.as_slice() {
+        [YamlNode { content: YamlContent::Map(members), .. }] => {
+            flatten_yaml(&[], members, &mut entries)?;
+            Ok(entries)
         }
-    }
-
-    // Only empty documents may follow the first one.
-    match reader.events.find(|(event, _)| event.scalar().is_none_or(|(text, _)| !is_null(text))) {
-        Some((_, line)) => {
+        [_, YamlNode { line, .. }, ..] => {
             Err(format!("line {line}: a second document begins; a file defines one connector"))
         }
-        None => Ok(reader.entries),
+        _ => Err("the file must contain a YAML mapping, with lines such as name: shop".to_owned()),
     }
 }
 
-fn yaml_error(text: &str, line: usize, cause: &str) -> String {
+fn yaml_error(text: &str, YamlError { line, cause, suggestion }: &YamlError) -> String {
     let source = text.lines().nth(line.saturating_sub(1)).unwrap_or_default();
     let key = source.split_once(": ").map(|(key, _)| format!(", key {}", key.trim()));
-    let hint = match source.contains('\\') {
-        true => "; a value with a backslash needs single quotes",
-        false => "; a value with special characters needs quotes",
-    };
-    format!("line {line}{}: {cause}{hint}", key.unwrap_or_default())
+    format!("line {line}{}: {cause}; {suggestion}", key.unwrap_or_default())
 }
 
-fn is_null(text: &str) -> bool {
-    matches!(text, "" | "~" | "null" | "Null" | "NULL")
-}
-
-struct YamlReader {
-    events: std::vec::IntoIter<(Event<'static>, usize)>,
-    entries: Vec<Entry>,
-}
-
-impl YamlReader {
-    /// Reads the members of a mapping, up to its end.
-    fn mapping(&mut self, path: &[String]) -> Result<(), String> {
-        while let Some((key, line)) =
-            self.events.next().filter(|it| !matches!(it.0, Event::MappingEnd { .. }))
-        {
-            let (key, _) =
-                key.scalar().ok_or_else(|| format!("line {line}: a key must be a string"))?;
-            let path = child_path(path, key.to_owned(), line)?;
-            let value = match self.events.next().map(|(event, _)| event) {
-                Some(Event::MappingStart { .. }) => {
-                    self.mapping(&path)?;
-                    continue;
-                }
-                Some(Event::SequenceStart { .. }) => self.sequence(),
-                value => value.as_ref().map_or(Err(NULL), yaml_scalar),
-            };
-            self.entries.push(entry(line, path, value));
-        }
-        Ok(())
-    }
-
-    /// Reads the items of a sequence, up to its end.
-    fn sequence(&mut self) -> Result<String, &'static str> {
-        let mut items = Vec::new();
-        let mut depth = 1_usize;
-        while depth > 0
-            && let Some((event, _)) = self.events.next()
-        {
-            match event {
-                Event::SequenceEnd { .. } | Event::MappingEnd { .. } => depth -= 1,
-                Event::SequenceStart { .. } | Event::MappingStart { .. } => {
-                    depth += 1;
-                    items.push(Err(NESTED));
-                }
-                item => items.push(yaml_scalar(&item)),
+fn flatten_yaml(
+    path: &[String],
+    members: &[(String, YamlNode)],
+    entries: &mut Vec<Entry>,
+) -> Result<(), String> {
+    for (key, node) in members {
+        let path = child_path(path, key.clone(), node.line)?;
+        // A list is joined with commas, and any other value counts as a list of one.
+        let items = match &node.content {
+            YamlContent::Map(members) => {
+                flatten_yaml(&path, members, entries)?;
+                continue;
             }
-        }
-        items.into_iter().collect::<Result<Vec<_>, _>>().map(|items| items.join(","))
+            YamlContent::List(items) => items.as_slice(),
+            _ => std::slice::from_ref(node),
+        };
+        let items: Result<Vec<&str>, _> = items.iter().map(yaml_scalar).collect();
+        entries.push(entry(node.line, path, items.map(|items| items.join(","))));
     }
+    Ok(())
 }
 
-fn yaml_scalar(event: &Event<'_>) -> Result<String, &'static str> {
-    match event.scalar() {
-        Some(_) if event.tag().is_some() || event.anchor_id().is_some() => Err(SPECIAL),
-        Some((text, ScalarStyle::Plain { .. })) if is_null(text) => Err(NULL),
-        Some((text, ScalarStyle::Literal { .. } | ScalarStyle::Folded { .. })) => {
-            Ok(text.trim_end().to_owned())
-        }
-        Some((text, _)) => Ok(text.to_owned()),
-        None => Err(SPECIAL),
+fn yaml_scalar(node: &YamlNode) -> Result<&str, &'static str> {
+    match &node.content {
+        YamlContent::Text { has_anchor: true, .. } => Err(ANCHOR),
+        YamlContent::Text { text, .. } => Ok(text),
+        YamlContent::Null => Err(NULL),
+        YamlContent::List(_) | YamlContent::Map(_) => Err(NESTED),
     }
 }
-
-const SPECIAL: &str =
-    "begins with !, & or *, which YAML does not read as text; put the value in quotes";
