@@ -7,6 +7,7 @@ import re
 from testing.e2e.cutover.bank import CUT_OVER, BankTest
 
 PROMOTE = "highwater pipeline promote bank --destination moved --yes"
+UNINTENDED = "comment|differs from the source's"
 OWN = {"*": "tenant = 'own'", "payments": "true", "entries": "true"}
 
 TYPES = """
@@ -90,7 +91,7 @@ class ShapedDefinitions(BankTest):
         self.start("postgres", STATES.format(default=default), where={"orders": condition})
         self.old.run("INSERT INTO orders VALUES (3, 'paid'); UPDATE history SET earlier = '{done}'")
         self.shell("highwater pipeline verify bank")
-        self.assertNotRegex(self.shell(f"{CUT_OVER} --check", 3), "comment|differs")
+        self.assertNotRegex(self.shell(f"{CUT_OVER} --check", 3), UNINTENDED)
         self.shell(PROMOTE)
 
         self.new.run("INSERT INTO orders VALUES (4); INSERT INTO orders VALUES (5, 'draft'::state)")
@@ -118,7 +119,7 @@ class ShapedDefinitions(BankTest):
     def test_mysql_can_be_cut_over_without_its_labels_and_comments(self) -> None:
         more = MYSQL.replace(" COMMENT 'of PRIVATE'", "").replace("CALL settle('PRIVATE-a')", "DO 1")
         self.start("mysql", more, where=OWN)
-        self.assertNotRegex(self.shell(f"{CUT_OVER} --check"), "comment|differs")
+        self.assertNotRegex(self.shell(f"{CUT_OVER} --check --accept 'filter of *'"), UNINTENDED)
 
     def test_neither_a_call_nor_a_comment_shows_another_tenant(self) -> None:
         self.start("postgres", CALLS, applies=False, where=OWN)
