@@ -3,9 +3,9 @@
 # suite: part=cutover only=in_postgres_without_options
 # suite: part=cutover/same-behaviour full
 
-from testing.e2e.schema.dumps import dump
+from testing.e2e.schema.dumps import dump, script
 from testing.e2e.verify.engines import PASSWORD, Schema
-from testing.e2e.verify.test_cutover import GATE, CutoverTest, consents
+from testing.e2e.verify.test_cutover import GATE, CutoverTest, consents, statements
 from testing.support.waiting import wait_until
 
 ORDERS = """
@@ -19,6 +19,20 @@ OBJECTS = {
         CREATE TRIGGER twice BEFORE INSERT ON orders FOR EACH ROW EXECUTE FUNCTION twice();""",
     "mysql": """CREATE VIEW totals AS SELECT total FROM orders;
         CREATE TRIGGER twice BEFORE INSERT ON orders FOR EACH ROW SET NEW.total = NEW.total * 2;""",
+}
+CARDS = """
+    CREATE TABLE cards (id int PRIMARY KEY, pin varchar(9), holder varchar(9), n int,
+        next_n int GENERATED ALWAYS AS (n + 1) STORED);
+    INSERT INTO cards (id, pin, holder, n) VALUES (1, 'PRIVATE', 'PRIVATE', 1);
+    CREATE VIEW numbers AS SELECT next_n FROM cards;
+    CREATE VIEW pins AS SELECT id FROM cards WHERE pin = 'PRIVATE';
+    CREATE VIEW holders AS SELECT id FROM cards WHERE holder = 'PRIVATE';"""
+CARD_ROUTINES = {
+    "postgres": """CREATE FUNCTION one() RETURNS int LANGUAGE sql AS $$SELECT /* not PRIVATE */ 1$$;
+        CREATE FUNCTION unlock() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN NEW.pin := 'PRIVATE'; RETURN NEW; END$$;
+        CREATE TRIGGER opens BEFORE INSERT ON cards FOR EACH ROW EXECUTE FUNCTION unlock();""",
+    "mysql": """CREATE PROCEDURE one() COMMENT 'not PRIVATE' SELECT 1;
+        CREATE TRIGGER opens BEFORE INSERT ON cards FOR EACH ROW SET NEW.pin = 'PRIVATE';""",
 }
 NEW_ORDER = "INSERT INTO orders (total) VALUES (5); SELECT concat(id, state, total) FROM orders WHERE buyer IS NULL"
 
@@ -55,6 +69,55 @@ class SameBehaviour(CutoverTest):
         self.shell(f"highwater connector restart {source.name}-sink")
         defaults = "SELECT count(*) FROM pg_attrdef"
         wait_until("the new default joins the others", lambda: target.run(defaults) == "3")
+
+    def test_a_later_replicate_keeps_what_a_rehearsal_has_done(self) -> None:
+        for engine in OBJECTS:
+            source, target = self.copied(engine)
+            self.command("cutover", source, target, "--check")
+            self.replicate(source, target, "--until-caught-up --schema tables")
+            rehearsed = script(target)
+            self.assertRegex(rehearsed, "DEFAULT 'new'")
+            self.assertRegex(rehearsed, "CHECK .*total")
+
+            printed = self.command("cutover", source, target)
+            self.assertIn("the rows written since, in either database, are compared", printed)
+            self.assert_same(source, target)
+
+    def cut_over_with_hidden_columns(self, engine: str, rules: str, names: list[str]) -> None:
+        source, target = self.copied(engine, rules, CARDS + CARD_ROUTINES[engine])
+        schema = "public" if engine == "postgres" else source.name
+        columns = [f"column {name} of {schema}.cards" for name in ("pin", "holder")]
+        refusal = self.command("cutover", source, target, "--check", 3)
+        self.assertCountEqual(consents(refusal), names + columns)
+        for name in names:
+            self.assertIn(f"{name} is missing in the target, because it involves", refusal)
+        self.assertEqual(statements(refusal), "")
+
+        source.run("INSERT INTO cards (id, n) VALUES (2, 2)")
+        self.accepting(source, target, names + columns)
+        self.assertNotIn("PRIVATE", script(target))
+        self.assertEqual(target.run(NEW_ORDER), "3new10")
+        self.assertEqual(target.run("SELECT count(*) FROM totals; SELECT sum(next_n) FROM numbers").split(), ["3", "5"])
+        self.assertEqual(target.run("SELECT one()" if engine == "postgres" else "CALL one()"), "1")
+
+    def test_hidden_columns_of_postgres_keep_out_only_their_own_objects(self) -> None:
+        names = ["view public.pins", "view public.holders", "function public.unlock()", "trigger opens of public.cards"]
+        rules = "--exclude-columns cards.pin --set 'column.mask.with.3.chars=.*holder'"
+        self.cut_over_with_hidden_columns("postgres", rules, names)
+
+    def test_hidden_columns_of_mysql_keep_out_only_their_own_objects(self) -> None:
+        rules = "--schema full --sink-set 'column.exclude.list=.*pin,.*holder'"
+        self.cut_over_with_hidden_columns("mysql", rules, ["view pins", "view holders", "trigger opens"])
+
+    def test_no_printed_statement_needs_a_missing_object(self) -> None:
+        more = "CREATE VIEW of_notes AS TABLE notes; CREATE VIEW above AS TABLE of_notes"
+        notes = "CREATE TABLE notes (id int PRIMARY KEY); ALTER TABLE orders ADD note int REFERENCES notes;"
+        # With this setting, the cut-over creates nothing.
+        flags = "--tables buyers,orders --sink-set schema.evolution=basic"
+        source, target = self.copied("postgres", flags, notes + more)
+        sql = statements(self.command("cutover", source, target, "--check", 3))
+        self.assertIn("VIEW public.totals", sql)
+        target.run(sql)
 
     def test_a_cutover_that_stopped_the_sink_of_a_lower_level_sets_the_sequences(self) -> None:
         source, target = self.copied("postgres")

@@ -35,6 +35,8 @@ pub struct CopyOptions {
     pub base: Options,
     /// The names of the only columns to compare. Empty means all columns.
     pub only_columns: Vec<String>,
+    /// Whether the ignored columns are known to include all that the pipeline excludes or masks.
+    pub ignores_all_hidden: bool,
     /// The sink's conversion rules, which are applied to the source's values.
     pub rules: Rules,
     /// Whether a [streamed target](crate::StreamedTarget) has NULL for dates and decimals that its

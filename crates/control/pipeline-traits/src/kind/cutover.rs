@@ -279,7 +279,7 @@ pub trait CutoverTarget {
         is_sink_stopped: bool,
     ) -> Result<Vec<Rejected>, CommandError>;
 
-    /// Makes [`Self::differences`] leave out the columns that `options` ignores.
+    /// Makes [`Self::create_definitions`] and [`Self::differences`] leave out the columns that `options` ignores.
     fn ignore_columns(&mut self, _options: CopyOptions) {}
 
     /// Lists the differences that rows do not show. Changes nothing, and is safe under writes. Once

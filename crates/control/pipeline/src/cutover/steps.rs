@@ -27,11 +27,8 @@ impl CutoverRun<'_> {
         self.refuse_changes(pipeline, marker).await?;
         let is_live = marker.is_final();
         // The source's definitions could replace those of a live target.
-        let rejected = if is_live {
-            Vec::new()
-        } else {
-            self.databases.create_definitions(pipeline, false).await?
-        };
+        let rejected =
+            if is_live { Vec::new() } else { self.create_definitions(pipeline, false).await? };
         let all = self.databases.source_tables().await?;
         let mut options = self.comparison_options(pipeline, &all).await?;
         if !is_live {
@@ -44,6 +41,18 @@ impl CutoverRun<'_> {
         self.databases.warn_of_hidden_definitions(pipeline).await?;
 
         if is_live { Ok(()) } else { self.refuse_incomplete(pipeline, false, &rejected).await }
+    }
+
+    /// Creates the definitions that are due, and that involve no column which the pipeline hides now.
+    pub(super) async fn create_definitions(
+        &mut self,
+        pipeline: &Pipeline,
+        is_sink_stopped: bool,
+    ) -> Result<Vec<Rejected>, CommandError> {
+        let all = self.databases.source_tables().await?;
+        let options = self.comparison_options(pipeline, &all).await?;
+        self.databases.ignore_columns(options);
+        self.databases.create_definitions(pipeline, is_sink_stopped).await
     }
 
     /// Fails if the target lacks `rejected` definitions or differs otherwise, unless the operator has
@@ -163,6 +172,7 @@ pub(super) async fn visible_comparison(
     });
     ignore_hidden_columns(api, &pipeline.source.name, all, &mut options).await?;
     narrow_comparison(api, pipeline, &mut all.to_vec(), &mut options).await?;
+    options.ignores_all_hidden = true;
     Ok(options)
 }
 

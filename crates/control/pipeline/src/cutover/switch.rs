@@ -156,14 +156,14 @@ impl CutoverRun<'_> {
         self.databases.reach_source().await?;
         if self.is_schema_raised && !marker.is_schema_raised {
             // An earlier release has prepared the target without its sequences, which need their values.
-            self.databases.create_definitions(pipeline, false).await?;
+            self.create_definitions(pipeline, false).await?;
             let all = self.databases.source_tables().await?;
             let mut options = self.comparison_options(pipeline, &all).await?;
             self.databases.complete(pipeline, &all, &mut options, marker).await?;
             marker.is_schema_raised = true;
         }
 
-        let rejected = self.databases.create_definitions(pipeline, true).await?;
+        let rejected = self.create_definitions(pipeline, true).await?;
         self.refuse_incomplete(pipeline, true, &rejected).await?;
 
         if !rejected.is_empty() {

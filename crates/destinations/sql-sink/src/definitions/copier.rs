@@ -4,6 +4,7 @@
 //! compares those objects with the source, and drops or replaces the outdated ones.
 
 mod adoption;
+mod narrowed_objects;
 mod owners;
 mod public_routines;
 mod rebuilds;
@@ -96,6 +97,8 @@ pub struct Copier {
     entries: Option<Vec<DumpEntry>>,
     /// The views, routines and triggers for a shaped copy, whose tables do not come from a dump.
     shaped_objects: Option<ShapedObjects>,
+    /// The same for the cut-over of a copy whose columns are excluded or masked by other settings.
+    narrowed_objects: Option<ShapedObjects>,
     /// The source's definitions, if its connector has read them.
     definitions: Option<Definitions>,
     /// Whether a cut-over or a promotion uses the copier.
@@ -135,6 +138,7 @@ impl Copier {
             selection,
             entries,
             shaped_objects: None,
+            narrowed_objects: None,
             definitions: None,
             is_handing_over: false,
             only_omits_columns: false,
@@ -161,7 +165,8 @@ impl Copier {
 
     /// Returns the dumped objects that the target may get.
     fn dumped(&self) -> Option<&Vec<DumpEntry>> {
-        self.entries.as_ref().or(self.shaped_objects.as_ref().map(|objects| &objects.entries))
+        let objects = self.shaped_objects.as_ref().or(self.narrowed_objects.as_ref());
+        self.entries.as_ref().or(objects.map(|objects| &objects.entries))
     }
 
     fn selected_names(&self) -> Vec<TableName> {
@@ -375,9 +380,8 @@ impl Copier {
     /// Stores the facts about the pipeline that the running sink cannot see.
     async fn store_pipeline(&self, runner: &mut DdlRunner<'_>) -> Result<()> {
         let has_all_columns = !self.selection.has_column_rules;
-        let is_full = self.is_handing_over && self.settings.schema_copy.level == CopyLevel::Full;
-        let state =
-            SchemaCopyState { has_all_columns, is_full, ..runner.store().pipeline().await? };
+        let mut state = SchemaCopyState { has_all_columns, ..runner.store().pipeline().await? };
+        state.is_full |= self.is_handing_over && self.settings.schema_copy.level == CopyLevel::Full;
         runner.store().set_pipeline(&state).await
     }
 
@@ -393,6 +397,11 @@ impl Copier {
         let mut runner = DdlRunner::new(&mut target, &self.settings);
         runner.lock(true).await?;
         self.store_pipeline(&mut runner).await?;
+
+        // The tables keep the defaults and constraints that a rehearsal has given them.
+        let mut raised = self.settings.clone();
+        raised.schema_copy.level = runner.store().level(raised.schema_copy.level).await?;
+        runner.settings = &raised;
 
         let mut session = read_only(&self.settings.address, "target").await?;
         self.extend_prepared(&mut runner, &mut session).await?;
@@ -423,11 +432,13 @@ impl Copier {
             }
         }
 
-        Box::pin(self.open_public_routines(&mut runner, &closed)).await?;
         if let Some(pass) = pass {
             pass.postpone_partitioning(&mut omissions);
             pass.end(&mut runner).await?;
         }
+
+        omissions.extend(Box::pin(self.create_narrowed(&mut runner, &mut session, stage)).await?);
+        Box::pin(self.open_public_routines(&mut runner, &closed)).await?;
         runner.store().settle(&mut session).await?;
         runner.unlock().await?;
         Ok([omissions, rejected_partitions, runner.rejected].concat())
@@ -536,6 +547,8 @@ impl Copier {
             Box::pin(self.complete_tables(runner, session, &mut source.catalog)).await?;
         }
 
+        self.regenerate_visible(&mut source.catalog);
+
         let has_column_rules = self.selection.has_column_rules;
         let adds_links = self.may_add_links() || is_cutover;
         let scope = ReconcileScope {
@@ -584,6 +597,8 @@ impl Copier {
             if is_cutover {
                 script.after.append(&mut script.at_cutover);
             }
+        } else if self.narrowed_objects.is_some() {
+            script.omissions = outcome.omissions;
         } else if covers_all || !managed.is_empty() {
             let target =
                 target_catalog(&self.settings, &mut CatalogSession::Separate(session)).await?;

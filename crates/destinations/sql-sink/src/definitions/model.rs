@@ -307,6 +307,8 @@ pub enum Reason {
     /// The object has no equivalent in the target's engine, or is incompatible with the pipeline's
     /// settings.
     Unsupported,
+    /// The object needs a table or a column that the pipeline leaves out, or would show a hidden value.
+    Hidden,
     /// The target rejected the statement that creates the object. The string is the error message.
     Rejected(String),
 }

@@ -80,7 +80,7 @@ pub(crate) struct SqlCutover<'a> {
     /// The limit on each statement.
     pub(crate) timeout: Duration,
     pub(crate) narrowing: Narrowing,
-    /// The columns whose definitions are not compared.
+    /// The columns that the pipeline excludes or masks.
     pub(crate) ignored: CopyOptions,
     /// The objects that the last run of the copier has left out.
     pub(crate) uncreated: RefCell<Vec<Omission>>,
@@ -183,9 +183,13 @@ impl CutoverTarget for SqlCutover<'_> {
 
         let configs = [&pipeline.source.config, &pipeline.sink.config];
         let stage = if is_sink_stopped { Stage::Cutover } else { Stage::CaughtUp };
+        let mut options = self.ignored.clone();
+        configure_comparison(&pipeline.sink, &mut options);
         let omissions =
             match SchemaCopySteps::of([&self.source, &self.target], configs, &self.narrowing) {
-                Some(schema) => schema.finish(self.log.operator, stage).await?,
+                Some(schema) => {
+                    schema.for_cutover(options).finish(self.log.operator, stage).await?
+                }
                 None => Vec::new(),
             };
 

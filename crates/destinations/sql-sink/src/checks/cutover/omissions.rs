@@ -40,7 +40,9 @@ pub(super) fn lack_of(Omission { reason, kind, name, .. }: &Omission) -> Option<
     let what = match reason {
         Reason::AtCutover => return None,
         Reason::Rejected(_) => "was rejected by the target",
-        Reason::NeedsFull | Reason::Unsupported => "cannot be copied to the target",
+        Reason::NeedsFull | Reason::Unsupported | Reason::Hidden => {
+            "cannot be copied to the target"
+        }
     };
     let impact = if HARMLESS.contains(&kind.as_str()) { Impact::Minor } else { Impact::Essential };
     Some(Difference::new(&format!("{kind} {name}"), what, impact))

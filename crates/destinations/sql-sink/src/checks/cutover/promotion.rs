@@ -293,7 +293,7 @@ fn rejected_among(log: &CutoverLog<'_>, omissions: Vec<Omission>) -> Vec<Rejecte
                 log,
                 "the copy lacks defaults, sequences or views that only schema: full gives it",
             ),
-            Reason::Unsupported | Reason::AtCutover => {}
+            Reason::Unsupported | Reason::Hidden | Reason::AtCutover => {}
         }
     }
     rejected

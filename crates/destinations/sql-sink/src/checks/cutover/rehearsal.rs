@@ -10,7 +10,9 @@ use async_trait::async_trait;
 use highwater_connector::text::show_row_data;
 use highwater_pipeline_traits::connector::Pipeline;
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::kind::{Difference, Impact, Rehearsal, RehearsalTarget};
+use highwater_pipeline_traits::kind::{
+    CutoverTarget as _, Difference, Impact, Rehearsal, RehearsalTarget,
+};
 use highwater_pipeline_traits::selection::selected;
 use highwater_verify::{
     Changes, CopyOptions, Database, Engine, ForeignKey, Listed, RowEffect, Scope, TableName,
@@ -86,12 +88,20 @@ impl RehearsalTarget for SqlCutover<'_> {
         all: &[Listed],
         options: &mut CopyOptions,
     ) -> Result<Vec<CommandError>, CommandError> {
+        // The definitions that had to wait until the hidden columns were known can alter tables, which
+        // would end the watch.
+        let is_first = !self.ignored.ignores_all_hidden;
+        self.ignore_columns(options.clone());
+        configure_comparison(&pipeline.sink, options);
+        if is_first && hides_columns(options) {
+            self.create_definitions(pipeline, false).await?;
+        }
+
         let endpoints = [&self.source, &self.target];
         let mut differences =
             Box::pin(extension_rows::copy(endpoints, pipeline, &self.narrowing, false)).await?;
         differences.extend(Box::pin(self.rebuild_tables(pipeline)).await?);
 
-        configure_comparison(&pipeline.sink, options);
         let captured = self.captured(pipeline, all, options).await?;
         let scope = captured.scope();
         if options.changes.is_none() {
@@ -221,6 +231,10 @@ impl SqlCutover<'_> {
             .filter_map(difference)
             .collect())
     }
+}
+
+fn hides_columns(options: &CopyOptions) -> bool {
+    !options.base.ignored_columns.is_empty() || !options.only_columns.is_empty()
 }
 
 /// Returns the name of the publication that a PostgreSQL source reads.

@@ -88,8 +88,10 @@ impl SqlCutover<'_> {
         let addresses = [self.source.address(), self.target.address()];
         let sink = Some(&pipeline.sink);
         let scope = captured.scope();
-        let mut found =
-            definitions::compare(addresses, scope, &options, sink, is_sink_stopped).await?;
+        let omissions = self.uncreated.borrow().clone();
+        let found =
+            definitions::compare(addresses, scope, &options, sink, is_sink_stopped, &omissions);
+        let mut found = found.await?;
 
         // An administrator may have created the publication through which the pipeline reads.
         let own = format!("publication {}", publication(pipeline));

@@ -19,7 +19,9 @@ use highwater_pipeline_traits::selection::{
     Narrowing, is_bookkeeping, selectable_tables, selected,
 };
 use highwater_pipeline_traits::text::{cut, plain, printable};
-use highwater_verify::{Database, Engine, TableName, list_tables, session_of};
+use highwater_verify::{
+    ColumnQuery, ColumnRow, CopyOptions, Database, Engine, TableName, list_tables, session_of,
+};
 use serde_json::{Map, Value};
 
 use super::evolution;
@@ -223,8 +225,12 @@ pub(crate) struct SchemaCopySteps {
     pg_dump: Option<PgDump>,
     /// The way to the views, routines and triggers of a full copy that has shaping rules.
     shaped_source: Option<ShapedSource>,
-    /// The same for a copy that only leaves columns out. It gets those objects when it is promoted.
-    promoted_source: Option<ShapedSource>,
+    /// The same for a copy whose columns other settings hide. It gets those objects when it is handed over.
+    handover_source: Option<ShapedSource>,
+    /// Whether a connector's own settings change values. Only a cut-over knows in which columns.
+    is_altered: bool,
+    /// The options of a cut-over's comparison, which ignore the hidden columns.
+    cutover_options: Option<CopyOptions>,
     /// The statement that lets the sink bypass triggers and foreign keys in a PostgreSQL target.
     grant: Option<String>,
 }
@@ -267,17 +273,17 @@ impl SchemaCopySteps {
             && !has_column_rules
             && shape.is_empty();
 
-        // The columns that a connector's own rules mask are unknown here, so any object could quote them.
         let is_altered = [config, sink].into_iter().any(|it| has_any_setting(it, &ALTERING_RULES));
         let has_rules = has_column_rules || !shape.is_empty();
         let mut shaped_source = match source.engine {
-            _ if !is_full_mirror || !has_rules || is_altered => None,
+            _ if !is_full_mirror || !has_rules => None,
             Engine::Postgres => {
                 Some(ShapedSource::Dump(Box::new(PgDump::of(source).with_roles_of(sink))))
             }
             Engine::MySql => Some(ShapedSource::Catalog),
         };
-        let promoted_source = if shape.is_empty() { shaped_source.take() } else { None };
+        let handover_source =
+            if shape.is_empty() || is_altered { shaped_source.take() } else { None };
 
         Some(Self {
             narrowing: narrowing.clone(),
@@ -287,17 +293,31 @@ impl SchemaCopySteps {
                 && table_format(sink).is_none(),
             pg_dump: if is_dumped { Some(PgDump::of(source).with_roles_of(sink)) } else { None },
             shaped_source,
-            promoted_source,
+            handover_source,
+            is_altered,
             ..schema
         })
     }
 
     /// Lets a copy that only leaves columns out get the views, routines and triggers that fit it.
     pub(crate) fn for_promotion(mut self) -> Self {
-        if self.shaped_source.is_none() {
-            self.shaped_source = self.promoted_source.take();
+        // Any object could quote the values of a column that is not known to be masked.
+        if self.shaped_source.is_none() && !self.is_altered {
+            self.shaped_source = self.handover_source.take();
         }
         self
+    }
+
+    /// Lets a copy get the objects that involve none of the columns which `options` ignores. It gets
+    /// none while other columns may be hidden too.
+    pub(crate) fn for_cutover(self, options: CopyOptions) -> Self {
+        Self { cutover_options: options.ignores_all_hidden.then_some(options), ..self }
+    }
+
+    /// Returns the way to the objects that are chosen one by one, if the copy gets any.
+    fn object_source(&self) -> Option<&ShapedSource> {
+        let handed_over = self.handover_source.as_ref().filter(|_| self.cutover_options.is_some());
+        self.shaped_source.as_ref().or(handed_over)
     }
 
     /// Like [`Self::of`], for a source whose connector reads its definitions.
@@ -340,7 +360,9 @@ impl SchemaCopySteps {
             has_database_as_schema: false,
             pg_dump: None,
             shaped_source: None,
-            promoted_source: None,
+            handover_source: None,
+            is_altered: false,
+            cutover_options: None,
             grant: if lacks_role { Some(grant) } else { None },
         })
     }
@@ -400,7 +422,7 @@ impl SchemaCopySteps {
             tables: others.iter().map(|name| name.quoted(Engine::Postgres)).collect(),
             objects: BTreeSet::new(),
         };
-        if self.pg_dump.is_some() || matches!(self.shaped_source, Some(ShapedSource::Dump(_))) {
+        if self.pg_dump.is_some() || matches!(self.object_source(), Some(ShapedSource::Dump(_))) {
             let mut target =
                 ReadOnlySession::connect(&self.target, "target", CATALOG_TIMEOUT).await?;
             let names: Vec<_> =
@@ -414,8 +436,8 @@ impl SchemaCopySteps {
         if let Some(pg_dump) = &self.pg_dump {
             dump = Some(pg_dump.run(&undumped).await?);
         }
-        let shaped_objects =
-            Box::pin(self.shaped_objects(operator, &others, &undumped, stage)).await?;
+        let objects = self.shaped_objects(operator, &mut source, &others, &undumped, stage);
+        let objects = Box::pin(objects).await?;
 
         let roots: BTreeSet<_> = tables.iter().map(|table| root_of(table, &all).clone()).collect();
         let tables = roots
@@ -432,24 +454,28 @@ impl SchemaCopySteps {
         let copier = Copier::new(&self.sink_config, selection);
         let copier = copier.map_err(|error| CommandError::usage(error.what))?;
         let only_omits_columns = !has_any_setting(&self.source_config, &ALTERING_RULES);
-        let copier = copier.with_rules_of(&self.narrowing).with_shaped_objects(shaped_objects);
-        Ok(copier.with_only_omitted_columns(only_omits_columns))
+        let copier = match self.shaped_source {
+            Some(_) => copier.with_shaped_objects(objects),
+            None => copier.with_narrowed_objects(objects),
+        };
+        Ok(copier.with_rules_of(&self.narrowing).with_only_omitted_columns(only_omits_columns))
     }
 
-    /// Reads the objects around a shaped copy's tables. Only its last stage needs `pg_dump`, because
-    /// the rows can be copied without them.
+    /// Reads the objects around a shaped copy's tables. Only a cut-over and the last stage need
+    /// `pg_dump`, because the rows can be copied without them.
     async fn shaped_objects(
         &self,
         operator: &dyn Operator,
+        source: &mut Database,
         unselected: &[&TableName],
         undumped: &Undumped,
         stage: Stage,
     ) -> Result<Option<ShapedObjects>, CommandError> {
-        let dump = match &self.shaped_source {
+        let dump = match self.object_source() {
             None => return Ok(None),
             Some(ShapedSource::Catalog) => String::new(),
             Some(ShapedSource::Dump(pg_dump)) => match pg_dump.run(undumped).await {
-                Err(error) if stage == Stage::CaughtUp => {
+                Err(error) if stage == Stage::CaughtUp && self.cutover_options.is_none() => {
                     operator.warn(&format!("the copy gets no views or routines: {}", error.what));
                     return Ok(None);
                 }
@@ -457,11 +483,18 @@ impl SchemaCopySteps {
             },
         };
 
-        let names = unselected.iter().map(|it| record::TableName {
-            schema: Some(it.schema.clone()),
-            table: it.table.clone(),
-        });
-        Ok(Some(ShapedObjects::new(&dump, names.collect())))
+        let mut hidden = BTreeMap::<_, Vec<_>>::new();
+        if let Some(options) = &self.cutover_options {
+            let columns = ColumnQuery::without_details().in_own_database().read(source).await?;
+            for ColumnRow { table, name, .. } in columns {
+                if options.ignores(&table, &name) {
+                    hidden.entry(record_name(&table)).or_default().push(name);
+                }
+            }
+        }
+
+        let names = unselected.iter().copied().map(record_name);
+        Ok(Some(ShapedObjects::new(&dump, names.collect(), hidden)))
     }
 
     /// Returns a `Copier` for `stage`.
@@ -636,6 +669,10 @@ impl SchemaCopySteps {
                     "Left out of the target, because they cannot be translated or copied:"
                         .to_owned()
                 }
+                Reason::Hidden => {
+                    "Left out of the target, because they need something that it lacks or would show a hidden value:"
+                        .to_owned()
+                }
                 Reason::Rejected(error) => {
                     format!("left out, because {}:", printable(show_row_data(error).as_bytes()))
                 }
@@ -671,9 +708,14 @@ impl SchemaCopySteps {
     }
 }
 
+fn record_name(name: &TableName) -> record::TableName {
+    record::TableName { schema: Some(name.schema.clone()), table: name.table.clone() }
+}
+
 /// Names the objects that a shaped copy never gets.
 fn left_out_by_rules(omissions: &[Omission]) -> Option<String> {
-    let left_out = omissions.iter().filter(|it| it.reason == Reason::Unsupported);
+    let left_out =
+        omissions.iter().filter(|it| matches!(it.reason, Reason::Unsupported | Reason::Hidden));
     let names: BTreeSet<_> = left_out.map(|it| format!("{} {}", it.kind, it.name)).collect();
     if names.is_empty() {
         return None;

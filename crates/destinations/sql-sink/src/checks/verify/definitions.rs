@@ -9,6 +9,7 @@ use highwater_verify::{CopyOptions, Database, Engine, NoteKind, Scope};
 
 use crate::checks::plan::schema::{failed, shape_of};
 use crate::checks::stored::config::LEVEL;
+use crate::definitions::Omission;
 use crate::definitions::differences::{CopiedExtent, TargetWriter, differences};
 use crate::definitions::shaped::alters_tables;
 use crate::shared::record::TableName;
@@ -86,13 +87,14 @@ pub(crate) fn drop_index_notes(addresses: [&Address; 2], comparison: &mut Compar
 }
 
 /// Compares the definitions of two databases of one engine, and changes nothing. `is_finished` tells
-/// whether a cut-over of `sink` has created all that it can.
+/// whether a cut-over of `sink` has created all that it can, and `omissions` are what it has left out.
 pub(crate) async fn compare(
     addresses: [&Address; 2],
     scope: Scope<'_>,
     options: &CopyOptions,
     sink: Option<&Connector>,
     is_finished: bool,
+    omissions: &[Omission],
 ) -> Result<Vec<Difference>, CommandError> {
     // Two engines have different variants of `Address`.
     if std::mem::discriminant(addresses[0]) != std::mem::discriminant(addresses[1])
@@ -125,7 +127,7 @@ pub(crate) async fn compare(
         let schema = name.schema.clone().unwrap_or_default();
         options.ignores(&highwater_verify::TableName { schema, table: name.table.clone() }, column)
     };
-    let writer = sink.map(|sink| TargetWriter { sink: &sink.name, is_finished });
+    let writer = sink.map(|sink| TargetWriter { sink: &sink.name, is_finished, omissions });
     match Box::pin(differences(addresses, extent, writer, is_hidden)).await {
         Err(error) if error.retry == Retry::Never => {
             let what = format!("were not compared, because {}", error.what);

@@ -236,7 +236,8 @@ async fn compare_tables(
     let mut comparison =
         compare_scope([address, target_address], scope, &options, operator).await?;
     comparison.definitions =
-        definitions::compare([address, target_address], scope, &options, sink, is_cut_over).await?;
+        definitions::compare([address, target_address], scope, &options, sink, is_cut_over, &[])
+            .await?;
     if comparison.definitions.is_empty() {
         definitions::drop_index_notes([address, target_address], &mut comparison);
     }

@@ -65,6 +65,8 @@ pub(crate) struct ShapedObjects {
     pub(super) entries: Vec<DumpEntry>,
     /// The source's tables that the copy does not get.
     unselected: Vec<TableName>,
+    /// The columns of each source table that other settings than the shaping rules exclude or mask.
+    pub(super) hidden_columns: BTreeMap<TableName, Vec<String>>,
 }
 
 /// The dumped objects, by the time at which a copy gets them.
@@ -73,18 +75,25 @@ struct Schedule<'a> {
     while_running: Vec<&'a DumpEntry>,
     /// These wait until the sink has stopped.
     at_cutover: Vec<&'a DumpEntry>,
-    never: Vec<&'a DumpEntry>,
+    /// No shaped copy gets these kinds of object, or their users.
+    unsupported: Vec<&'a DumpEntry>,
+    /// These need something that the copy lacks, or would show a hidden value.
+    hidden: Vec<&'a DumpEntry>,
 }
 
 impl ShapedObjects {
-    pub(crate) fn new(dump: &str, unselected: Vec<TableName>) -> Self {
+    pub(crate) fn new(
+        dump: &str,
+        unselected: Vec<TableName>,
+        hidden_columns: BTreeMap<TableName, Vec<String>>,
+    ) -> Self {
         let all = dump::parse(dump);
         let views: Vec<_> = all.iter().filter(|it| it.kind == MATERIALIZED_VIEW).collect();
         let entries = all.iter().filter(|it| is_wanted(it, &views)).map(|entry| DumpEntry {
             sql: comments::without(Engine::Postgres, &entry.sql),
             ..entry.clone()
         });
-        Self { entries: entries.collect(), unselected }
+        Self { entries: entries.collect(), unselected, hidden_columns }
     }
 
     /// Returns the name by which other definitions use an entry, and all the SQL that it runs.
@@ -105,9 +114,10 @@ impl ShapedObjects {
     fn schedule(&self, gaps: &CopyGaps) -> Schedule<'_> {
         let candidates: Vec<_> = self.entries.iter().map(|entry| self.candidate(entry)).collect();
         let mut left_out = gaps.left_out(&candidates);
-        left_out.extend(self.with_users(&candidates, |entry| {
+        let unsupported = self.with_users(&candidates, |entry| {
             entry.phase == DumpPhase::Never || REMOTE_KINDS.contains(&entry.kind.as_str())
-        }));
+        });
+        left_out.extend(&unsupported);
         // This step comes last, because it depends on which triggers are left out.
         let revealing = self.with_users(&candidates, |entry| {
             self.is_revealing_trigger_function(entry, gaps, &left_out)
@@ -125,8 +135,10 @@ impl ShapedObjects {
 
         let mut schedule = Schedule::default();
         for (at, entry) in self.entries.iter().enumerate() {
-            if left_out.contains(&at) {
-                schedule.never.push(entry);
+            if unsupported.contains(&at) {
+                schedule.unsupported.push(entry);
+            } else if left_out.contains(&at) {
+                schedule.hidden.push(entry);
             } else if postponed.contains(&at) {
                 schedule.at_cutover.push(entry);
             } else {
@@ -345,7 +357,7 @@ impl Copier {
         }
 
         // `Script::after` has the statements that run after the initial snapshot.
-        let Schedule { while_running, at_cutover, never } = objects.schedule(&gaps);
+        let Schedule { while_running, at_cutover, unsupported, hidden } = objects.schedule(&gaps);
         for (entries, changes) in
             [(while_running, &mut script.after), (at_cutover, &mut script.at_cutover)]
         {
@@ -362,9 +374,12 @@ impl Copier {
         }
 
         // These are reported without their definitions, which can have a hidden value or a password.
-        script.omissions.extend(never.into_iter().map(|entry| {
-            DdlChange { text: String::new(), ..entry.change() }.omitted(Reason::Unsupported)
-        }));
+        for (entries, reason) in [(unsupported, Reason::Unsupported), (hidden, Reason::Hidden)] {
+            for entry in entries {
+                let change = DdlChange { text: String::new(), ..entry.change() };
+                script.omissions.push(change.omitted(reason.clone()));
+            }
+        }
         Ok(script)
     }
 
@@ -388,7 +403,7 @@ impl Copier {
         for (at, other) in others.iter().enumerate() {
             if left_out.contains(&at) {
                 let change = DdlChange::new(&other.kind, &other.name, String::new());
-                script.omissions.push(change.omitted(Reason::Unsupported));
+                script.omissions.push(change.omitted(Reason::Hidden));
             } else {
                 kept.push(other.clone());
             }
@@ -426,6 +441,16 @@ impl Copier {
             if let Some(copy) = copies.tables.iter_mut().find(|it| it.name == name) {
                 copy.columns
                     .retain(|it| !it.generated.is_empty() || !managed.withheld.contains(&it.name));
+            }
+        }
+
+        // So must a masked column, and an excluded one in a table that the operator has created.
+        let names = self.copy_names(&copies)?;
+        for (table, hidden) in &objects.hidden_columns {
+            if let Some(copy) =
+                copies.tables.iter_mut().find(|it| names.get(table) == Some(&it.name))
+            {
+                copy.columns.retain(|it| !hidden.contains(&it.name));
             }
         }
 

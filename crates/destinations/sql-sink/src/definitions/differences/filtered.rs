@@ -40,7 +40,11 @@ fn replaced_enum(gap: &DefinitionGap<'_>) -> Option<String> {
 }
 
 /// Returns true for a routine or a trigger that differs only in its comments and spacing.
-fn has_same_code(engine: Engine, source: &DefinitionItem, target: &DefinitionItem) -> bool {
+pub(super) fn has_same_code(
+    engine: Engine,
+    source: &DefinitionItem,
+    target: &DefinitionItem,
+) -> bool {
     if !matches!(source.class(), ItemClass::Routine | ItemClass::Action) || source.is_unreadable {
         return false;
     }

@@ -8,10 +8,25 @@ use super::compare::DefinitionGap;
 use super::item::{DefinitionItem, ItemClass};
 use super::repair::RepairPlanner;
 use super::{DefinitionSurvey, filtered};
+use crate::definitions::Reason;
+use crate::definitions::shaped::comments;
 use crate::definitions::text::mentions;
 use crate::shared::record::DELETED;
 use crate::shared::settings::CopyLevel;
 use crate::shared::types::Engine;
+
+const HIDDEN: &str = "is missing in the target, because it involves a table, a column or a value that the pipeline hides";
+
+/// Returns the name by which other definitions use an item, if they can.
+fn used_name(item: &DefinitionItem) -> Option<&str> {
+    match (item.class(), &item.relation) {
+        (ItemClass::Table | ItemClass::View, Some(relation)) => Some(&relation.table),
+        (ItemClass::View | ItemClass::Routine | ItemClass::Type | ItemClass::Sequence, _) => {
+            item.name.split('(').next()
+        }
+        _ => None,
+    }
+}
 
 impl DefinitionSurvey {
     /// Describes the gaps. If `is_finished` is true, no cut-over will remove any of them.
@@ -20,6 +35,12 @@ impl DefinitionSurvey {
         if self.extent.is_filtered {
             filtered::remove_intended(self.engine, &mut gaps);
         }
+        gaps.retain(|gap| !self.lacks_only_comments(gap));
+        gaps.sort_by_cached_key(|gap| gap.item().key());
+
+        // The operator runs the statements in this order, so none may need what is still lacking then.
+        let missing = gaps.iter().filter(|gap| matches!(gap, DefinitionGap::Missing(_)));
+        let mut lacking: BTreeSet<_> = missing.filter_map(|gap| used_name(gap.item())).collect();
 
         let planner = RepairPlanner::new(self);
         let renamed = self.renamed(&gaps);
@@ -42,22 +63,43 @@ impl DefinitionSurvey {
                 DefinitionGap::Changed { .. } => "differs from the source's",
             };
 
-            let is_pending =
-                || self.is_created_later(gap) || !planner.plan(gap).attempts.is_empty();
+            let is_missing = matches!(gap, DefinitionGap::Missing(_));
+            let reason = self.omitted.get(&key.replace('"', "")).filter(|_| is_missing);
+            let is_pending = || {
+                reason == Some(&Reason::AtCutover)
+                    || self.is_created_later(gap)
+                    || !planner.plan(gap).attempts.is_empty()
+            };
             let impact = if self.is_essential(gap) { Impact::Essential } else { Impact::Minor };
-            differences.push(if !is_finished && is_pending() {
+            differences.push(if reason == Some(&Reason::Hidden) {
+                Difference::new(&key, HIDDEN, impact)
+            } else if !is_finished && is_pending() {
                 Difference::new(&key, format!("{state} until the cut-over"), Impact::Pending)
+            } else if is_missing && self.needs_excluded(gap.item()) {
+                Difference::new(&key, HIDDEN, impact)
             } else if self.is_left_out(gap) {
                 let what = format!("{state}, because the full schema is not copied");
-                Difference::new(&key, what, impact).with_sql(self.remedy(gap))
+                Difference::new(&key, what, impact)
+                    .with_sql(self.runnable_remedy(gap, &mut lacking))
             } else {
-                Difference::new(&key, state, impact).with_sql(self.remedy(gap))
+                Difference::new(&key, state, impact)
+                    .with_sql(self.runnable_remedy(gap, &mut lacking))
             });
         }
 
         differences.extend(self.on_vendor_tables.iter().filter_map(|it| self.on_vendor_table(it)));
         differences.sort_by(|first, second| first.name.cmp(&second.name));
         differences
+    }
+
+    /// Returns true for a routine or a trigger that a cut-over has copied without its comments, because
+    /// they could quote a hidden value.
+    fn lacks_only_comments(&self, gap: &DefinitionGap<'_>) -> bool {
+        let DefinitionGap::Changed { source, target } = gap else { return false };
+        self.extent.level.is_some()
+            && !self.ledger.copies_all
+            && comments::without(self.engine, &source.creation) != source.creation
+            && filtered::has_same_code(self.engine, source, target)
     }
 
     /// Reports a customer's trigger or policy on a vendor's table that is not copied, if the target lacks it.
@@ -215,6 +257,27 @@ impl DefinitionSurvey {
             (DefinitionGap::Missing(_), _) => true,
             (DefinitionGap::Changed { .. }, _) => !item.is_unreadable,
         }
+    }
+
+    /// Returns the [`Self::remedy`], unless it needs one of the `lacking` objects. Removes from those the
+    /// object that the remedy creates.
+    fn runnable_remedy(
+        &self,
+        gap: &DefinitionGap<'_>,
+        lacking: &mut BTreeSet<&str>,
+    ) -> Vec<String> {
+        let statements = self.remedy(gap);
+        if statements.is_empty() || matches!(gap, DefinitionGap::Surplus(_)) {
+            return statements;
+        }
+
+        let own = used_name(gap.item());
+        let mut others = lacking.iter().filter(|name| Some(**name) != own);
+        if others.any(|name| statements.iter().any(|sql| mentions(sql, name))) {
+            return Vec::new();
+        }
+        lacking.retain(|name| Some(*name) != own);
+        statements
     }
 
     /// Returns the statements with which the operator can remove the difference.

@@ -35,9 +35,9 @@ use self::item::DefinitionItem;
 pub(super) use self::ledger::DefinitionLedger;
 pub(crate) use self::vendor::uncopied_objects;
 use super::changes::CreatedObjects;
-use super::read_only;
 use super::reader::{CatalogSession, unreadable_catalog};
 use super::store::CreationRecords;
+use super::{Omission, Reason, read_only};
 use crate::error::Result;
 use crate::shared::record::TableName;
 use crate::shared::settings::CopyLevel;
@@ -109,6 +109,8 @@ struct DefinitionSurvey {
     managed: BTreeMap<TableName, CreatedObjects>,
     /// The columns of those tables for which the sink receives values.
     delivered: BTreeMap<TableName, Vec<String>>,
+    /// The reason that a cut-over has not created an item, by the item's key without quotes.
+    omitted: BTreeMap<String, Reason>,
 }
 
 impl DefinitionSurvey {
@@ -133,6 +135,7 @@ impl DefinitionSurvey {
             vendor_keys: BTreeSet::new(),
             on_vendor_tables: Vec::new(),
             ledger: records.ledger,
+            omitted: BTreeMap::new(),
         }
     }
 
@@ -210,6 +213,8 @@ pub(crate) struct TargetWriter<'a> {
     pub(crate) sink: &'a str,
     /// Whether a cut-over has done all that it can, so that no difference is pending.
     pub(crate) is_finished: bool,
+    /// The objects that the cut-over has left out or postponed.
+    pub(crate) omissions: &'a [Omission],
 }
 
 /// Lists the definitions that differ between two databases of one engine. Changes nothing.
@@ -233,5 +238,8 @@ pub(crate) async fn differences(
     let mut survey = DefinitionSurvey::new(engine, extent, CreationRecords::parse(rows));
     let inventory = survey.read_both(&mut source, &mut target).await?;
     survey.select(inventory, is_hidden);
+    for Omission { kind, name, reason, .. } in writer.iter().flat_map(|writer| writer.omissions) {
+        survey.omitted.insert(format!("{kind} {name}").replace('"', ""), reason.clone());
+    }
     Ok(survey.differences(writer.is_none_or(|writer| writer.is_finished)))
 }
