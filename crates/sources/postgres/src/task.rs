@@ -149,13 +149,13 @@ impl PostgresTask {
             (Phase::Snapshot(opened), _) => {
                 let first =
                     opened.first.as_ref().map(|first| Status::new(first.activity(), first.facts()));
-                let mut status = first.unwrap_or_default().with_coded_warnings(Vec::new(), checks);
+                let mut status = first.unwrap_or_default().with_warnings(Vec::new(), checks);
                 status.facts.extend(opened.delivery.warnings.events());
                 status
             }
             (Phase::Streaming(stream), Some(watch)) => {
                 Status::new(stream.activity(watch), [stream.facts(), watch.facts()].concat())
-                    .with_coded_warnings(stream.stale_tables(), stream.warnings().chain(checks))
+                    .with_warnings(stream.stale_tables(), stream.warnings().chain(checks))
             }
             (Phase::Complete, _) => Status::complete(),
             _ => Status::new("not reading", Vec::new()),

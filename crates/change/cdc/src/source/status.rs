@@ -68,11 +68,6 @@ impl Warnings {
 
     /// Adds or updates the warning identified by `kind` and `subject`, and logs it if its text is
     /// new. `subject` is usually a table name, and may be empty.
-    pub fn raise(&mut self, kind: &'static str, subject: impl Display, text: String) {
-        self.warn(kind, warning_code::OTHER, subject, text);
-    }
-
-    /// Does the same as [`Self::raise`], for a warning with a code.
     pub fn warn(&mut self, kind: &'static str, code: &str, subject: impl Display, text: String) {
         self.put(kind, &subject, [CodedWarning::new(code, [&subject], text)]);
     }
@@ -119,12 +114,7 @@ impl Warnings {
         self.current.retain(|cause, _| cause.subject != subject);
     }
 
-    /// Replaces all warnings of the category `kind` with `texts`.
-    pub fn replace(&mut self, kind: &'static str, texts: impl IntoIterator<Item = String>) {
-        self.replace_general(kind, warning_code::OTHER, texts);
-    }
-
-    /// Does the same as [`Self::replace`], for warnings with a code and without subjects.
+    /// Replaces all warnings of the category `kind` with `texts`, which have no subjects.
     pub fn replace_general(
         &mut self,
         kind: &'static str,
@@ -204,17 +194,6 @@ impl Status {
     /// Adds the stale tables and the other warnings.
     #[must_use]
     pub fn with_warnings(
-        self,
-        stale_tables: Vec<StaleTable>,
-        others: impl Iterator<Item = String>,
-    ) -> Self {
-        let others = others.map(|text| CodedWarning::general(warning_code::OTHER, text));
-        self.with_coded_warnings(stale_tables, others)
-    }
-
-    /// Does the same as [`Self::with_warnings`], for warnings with codes.
-    #[must_use]
-    pub fn with_coded_warnings(
         mut self,
         stale_tables: Vec<StaleTable>,
         others: impl Iterator<Item = CodedWarning>,
@@ -260,7 +239,7 @@ mod tests {
         warnings.replace_general("b", "B", ["two".to_owned(), "three".to_owned()]);
         warnings.replace_general("b", "B", ["two".to_owned()]);
 
-        let status = Status::default().with_coded_warnings(Vec::new(), warnings.coded());
+        let status = Status::default().with_warnings(Vec::new(), warnings.coded());
         let expected = [("warnings", "one\ntwo"), (CodedWarning::FACT, "A\ts.t\tone\nB\ttwo")];
         assert_eq!(status.facts, expected.map(|(name, value)| (name, value.to_owned())));
 

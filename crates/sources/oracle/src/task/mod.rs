@@ -333,6 +333,6 @@ impl SourceTask for OracleTask {
             CodedWarning::new(warning_code::NEEDS_REVIEW, ["journal"], UNJOURNALED.to_owned())
         });
         let warnings = progress.coded_warnings.into_iter().chain(of_query).chain(of_journal);
-        Status::new("", facts).with_coded_warnings(stale, warnings).facts
+        Status::new("", facts).with_warnings(stale, warnings).facts
     }
 }

@@ -406,7 +406,7 @@ impl<S: DatabaseSource> Context<S> {
     pub(super) fn publish(&self, status: Status) {
         let of_topics = self.output.topics.warnings().map(CodedWarning::of_shared_topic);
         let warnings = self.warnings.coded().chain(of_topics);
-        let mut status = status.with_coded_warnings(self.jobs.stale_tables(), warnings);
+        let mut status = status.with_warnings(self.jobs.stale_tables(), warnings);
         status.facts.extend(self.warnings.events());
         self.links.shared.status.send_replace(status);
     }
