@@ -23,8 +23,10 @@ pub fn columns(headings: &[&str], rows: &[Vec<String>]) -> String {
     // Writing to a `Vec` cannot fail.
     let _ = writeln!(table, "{}", headings.join("\t"));
     for row in rows {
-        // A tab or a line break in a cell would end its column.
-        let cells: Vec<String> = row.iter().map(|cell| cell.replace(['\t', '\n'], " ")).collect();
+        // A tab or a line break in a cell, or a missing cell, would end its column.
+        let mut cells: Vec<String> =
+            row.iter().map(|cell| cell.replace(['\t', '\n'], " ")).collect();
+        cells.resize(headings.len(), String::new());
         let _ = writeln!(table, "{}", cells.join("\t"));
     }
     let table = table.into_inner().unwrap_or_default();

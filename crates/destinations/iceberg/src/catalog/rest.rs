@@ -2,9 +2,7 @@
 
 use std::sync::{Arc, Weak};
 
-use highwater_net::http::percent_encode;
-use highwater_net::http::percent_encode;
-use highwater_net::http::{Method, StatusCode};
+use highwater_net::http::{Method, StatusCode, percent_encode};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};

@@ -2,8 +2,7 @@
 
 use std::collections::HashMap;
 
-use highwater_net::http::percent_encode;
-use highwater_net::http::{Method, StatusCode};
+use highwater_net::http::{Method, StatusCode, percent_encode};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value as Json, json};

@@ -6,8 +6,7 @@
 
 use std::sync::atomic::Ordering;
 
-use highwater_net::http::percent_encode;
-use highwater_net::http::{Method, StatusCode};
+use highwater_net::http::{Method, StatusCode, percent_encode};
 use serde::Deserialize;
 use serde_json::Value as Json;
 
