@@ -1,4 +1,4 @@
-# Tests the sources that CI knows only from simulators. See docs/how-to/test-real-servers.md.
+# Tests the sources that CI knows only from simulators. See docs/operations/test-real-servers.md.
 name: Vendor servers
 
 on:

@@ -1,7 +1,7 @@
 """Upgrades a running pipeline file from the last release's own binary, while its source is being written.
 
 The file has a SQL copy, a masked copy, a lake, a Kafka destination, a webhook and a stream. The upgrade follows
-docs/how-to/upgrade.md. The release is built from Git once, unless HIGHWATER_RELEASED names its binary.
+docs/operations/upgrade.md. The release is built from Git once, unless HIGHWATER_RELEASED names its binary.
 """
 
 # suite: part=released/upgrade full compiles timeout=7200

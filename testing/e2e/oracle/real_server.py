@@ -1,4 +1,4 @@
-"""`make test-oracle-server`: the source against a real Oracle, as docs/how-to/oracle.md says.
+"""`make test-oracle-server`: the source against a real Oracle, as docs/sources/oracle.md says.
 
 Two tables, one with a key and one without, are changed while a snapshot runs and the server is killed. What came is
 held against the tables as python-oracledb reads them, and in every column against a second snapshot: so a value

@@ -1,5 +1,5 @@
 # The servers of `make test-oracle-docker` and `make test-sqlserver-docker`, which choose the password.
-# See docs/how-to/test-real-servers.md. Docker chooses the ports.
+# See docs/operations/test-real-servers.md. Docker chooses the ports.
 name: highwater-real-servers
 
 services:

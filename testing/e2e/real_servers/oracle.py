@@ -33,7 +33,7 @@ def sqlplus(container: Container, script: str, answer: str = "") -> None:
 
 def prepare(container: Container, password: str) -> None:
     """Runs the script that the manual's command prints, the restart in its comment, and the grants for the tests."""
-    [arguments] = re.findall(r"highwater (.*) >", manual.block("how-to/oracle.md", "setup-sql"))
+    [arguments] = re.findall(r"highwater (.*) >", manual.block("sources/oracle.md", "setup-sql"))
     script = packages.run(build(), *arguments.replace("PDB1", PDB).split())
     [restart] = re.findall(r"SHUTDOWN IMMEDIATE;.*", script)
     archiving = [
@@ -45,7 +45,7 @@ def prepare(container: Container, password: str) -> None:
 
     sqlplus(container, "\n".join(archiving))
     sqlplus(container, script, password)
-    sqlplus(container, manual.block("how-to/test-real-servers.md", "GRANT CREATE TABLE"))
+    sqlplus(container, manual.block("operations/test-real-servers.md", "GRANT CREATE TABLE"))
 
 
 def play_demo(address: str, password: str, report: FailureReport) -> None:

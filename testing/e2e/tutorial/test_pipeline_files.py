@@ -19,7 +19,7 @@ SOURCES_AND_DESTINATIONS = [
     "sources/prepare-postgresql.md",
     "sources/prepare-mysql.md",
     "sources/sqlserver.md",
-    "how-to/oracle.md",
+    "sources/oracle.md",
     "sources/servicenow.md",
     "copies/sql-sink.md",
     "copies/iceberg.md",

@@ -8,8 +8,8 @@ use highwater_worker::Plugin;
 use super::reference::{holds, with_section};
 use crate::server::plugins::plugins;
 
-const HEADINGS: &str = "| Source | [`--schema full`](../how-to/copy-schema.md) | [`verify` and the audit](../how-to/verify.md) \
-    | `pipeline repair` | `cutover` | [Exactly once to the log](../how-to/exactly-once.md) | Tested with |\n\
+const HEADINGS: &str = "| Source | [`--schema full`](../copies/copy-schema.md) | [`verify` and the audit](../operations/verify.md) \
+    | `pipeline repair` | `cutover` | [Exactly once to the log](../connectors/exactly-once.md) | Tested with |\n\
     |---|---|---|---|---|---|---|\n";
 
 #[test]

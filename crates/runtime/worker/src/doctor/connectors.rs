@@ -376,7 +376,7 @@ fn moved(moves: &BTreeMap<TopicPartition, Move>) -> Option<Finding> {
             "the sink's next offset was not in the log: retention or a deletion removed the records, or the \
              stored offset was after the end",
             "raise the topic's retention.ms and retention.bytes to cover the longest sink outage; \
-             docs/how-to/move-position.md explains how to set an offset; a restart of the running sink \
+             docs/operations/move-position.md explains how to set an offset; a restart of the running sink \
              clears its count of lost records",
         )
     })
@@ -402,7 +402,7 @@ fn of_secrets(herder: &Herder, name: &str) -> Option<Finding> {
             "anyone who can read the topic highwater.configs, the data directory or a backup can read the \
              secret",
             "use a reference instead, such as ${file:/run/secrets/shop.properties:password}, then change the \
-             password; see docs/how-to/secrets.md",
+             password; see docs/pipelines/secrets.md",
         )
     })
 }

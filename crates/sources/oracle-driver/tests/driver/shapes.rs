@@ -29,7 +29,7 @@ async fn several_pluggable_databases_are_read_and_nothing_is_written() {
         task.until(|came| came["op"] == "r" && came["source"]["pdb"] == pdb).await;
     }
     assert!(task.came.iter().all(|came| came["source"]["pdb"] != "PDB2"));
-    let page = include_str!("../../../../../docs/how-to/oracle.md");
+    let page = include_str!("../../../../../docs/sources/oracle.md");
     for asked in rig.instance.heard().iter().filter(|asked| !asked.starts_with("SHOP.")) {
         assert!(page.contains(&format!("`{asked}`")) && !asked.contains("BUILD"), "{asked}");
     }

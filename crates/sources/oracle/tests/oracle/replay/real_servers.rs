@@ -1,4 +1,4 @@
-//! Row sequences that were recorded on real servers; docs/reference/oracle-redo.md has their sources.
+//! Row sequences that were recorded on real servers; docs/reference/oracle.md has their sources.
 
 use std::time::Duration;
 
