@@ -45,7 +45,7 @@ MAY_USE = {
     "reports": {"access", "api", "broker", "cdc", "connector", "pipeline-traits", "kafka-client", "storage", "streams", "verify", "worker"},
     "console": {"access", "api", "cdc", "connector", "pipeline-traits", "pipeline", "worker"},
     "file": {"connector"},
-    "oracle-driver": {"connector", "net", "oracle"},
+    "oracle-driver": {"connector", "oracle"},
     "database": {"connector", "net"},
     "sink-task": {"cdc", "connector"},
     "sql-sink": {"cdc", "connector", "pipeline-traits", "connect-data", "database", "sink-task", "keyed-sink", "verify"},
