@@ -72,7 +72,9 @@ class Postgres(SinkTest):
         self.begin()
         self.target("CREATE VIEW notes AS SELECT id, note AS body FROM t")
         self.source(LATER)
-        self.target(self.stops().rpartition("rename it: ")[2])
+        warning = self.stops()
+        self.assertNotIn("convert it", warning)
+        self.target(warning.rpartition("rename it: ")[2])
         self.catches_up(*SOURCE_ROWS)
 
     def test_a_rename_waits_until_its_name_is_free(self):
@@ -145,6 +147,47 @@ class Postgres(SinkTest):
         self.assertIn("id=7", self.seen[-1]["what"])
         self.assertNotIn("7|u", self.target("SELECT * FROM t"))
 
+    def test_a_collision_ends_with_separate_tables_that_have_all_rows(self):
+        self.source("CREATE TABLE u (id int PRIMARY KEY, note text); INSERT INTO u VALUES (-1, 'u')")
+        self.replicate(MERGING | {"collection.name.format": "t"})
+        self.shows("SELECT * FROM t", "1|first", "-1|u")
+        self.source("INSERT INTO u VALUES (1, 'u')")
+
+        names = re.search(r"set table.name.format to (\S+)", self.fails("SQL_SINK_TABLE"))[1]
+        self.highwater("connector", "patch", self.name, f"table.name.format={names}")
+        self.highwater("snapshot", f"{self.name}-source", "public.t", "public.u", "--wait")
+        self.wait("the task runs", lambda: self.task().get("state") == "RUNNING")
+        self.shows(f"SELECT * FROM {self.name}_public_t", "1|first")
+        self.shows(f"SELECT * FROM {self.name}_public_u", "1|u", "-1|u")
+        self.shows("SELECT * FROM t", "1|first", "-1|u")
+
+    def test_merged_tables_keep_their_rows_through_renames(self):
+        self.source("CREATE TABLE u (id int PRIMARY KEY, note text); INSERT INTO u VALUES (-1, 'u')")
+        self.replicate(FOLLOW | MERGING | {"collection.name.format": "t"}, FOLLOWED)
+        self.shows("SELECT * FROM t", "1|first", "-1|u")
+        self.source("ALTER TABLE u RENAME TO v; ALTER TABLE t RENAME TO s")
+        self.source("UPDATE v SET note = 'v'; UPDATE s SET note = 's'")
+        self.shows("SELECT * FROM t", "1|s", "-1|v")
+
+        self.source("CREATE TABLE u (id int PRIMARY KEY, note text); INSERT INTO u VALUES (-1, 'new')")
+        self.fails("SQL_SINK_TABLE")
+        self.shows("SELECT * FROM t", "1|s", "-1|v")
+
+    def test_a_table_that_replaces_an_adopted_one_keeps_its_rows(self):
+        self.target(NOTES + (" COMMENT 'it''s mine'" if self.is_mysql else ""))
+        self.source(LATER)
+        self.begin()
+        self.shows("SELECT * FROM notes", *SOURCE_ROWS)
+        if self.is_mysql:
+            self.assertRegex(self.target("SHOW CREATE TABLE notes"), "it''s mine highwater:")
+        self.source("UPDATE notes SET body = 'kept'")
+        self.shows("SELECT * FROM notes", "1|kept", "3|kept")
+
+        self.target(f"DROP TABLE notes; {OWN}")
+        self.source("UPDATE notes SET body = 'changed'; TRUNCATE notes")
+        self.stops()
+        self.shows("SELECT * FROM notes", *OWN_ROWS)
+
 
 class MariaDb(Postgres):
     is_mysql = True
@@ -180,6 +223,37 @@ class Pipelines(PipelineCase):
         consent = {CONSENT: re.search(r"notes:[0-9a-f]{8}", status)[0]}
         self.write({"copy": self.login("copy") | {"overwrite": True, "settings": consent}})
         self.apply("--yes")
+        self.expect("notes", "\n".join(SOURCE_ROWS))
+
+    def test_a_stopped_view_does_not_block_the_consent_for_another_table(self):
+        self.sql(f"{OWN}; CREATE VIEW drafts AS SELECT 1 AS id", "copy")
+        self.start()
+        self.sql(f"{LATER}; {LATER.replace('notes', 'drafts')}")
+        self.says("drafts is stopped")
+        code = re.search(r"notes:[0-9a-f]{8}", self.says(CONSENT))[0]
+
+        def consent(value):
+            self.write({"copy": self.login("copy") | {"settings": {CONSENT: value}}})
+            return self.server.run(["pipeline", "apply", str(self.file), "--yes"])
+
+        self.assertIn("is not a code", consent("*").stderr)
+        consent("notes")
+        self.says("without its current code")
+        self.assertEqual(consent(code).returncode, 0)
+        self.expect("notes", "\n".join(SOURCE_ROWS))
+
+    def test_a_consent_replaces_the_rows_that_a_recovery_has_found(self):
+        self.sql(OWN, "copy")
+        self.start()
+        self.server.kill()
+        shutil.rmtree(self.folder / "highwater-data")
+        self.sql(LATER)
+        self.serve()
+        self.server.run(["pipeline", "apply", str(self.file), "--recover", "--yes", "--reveal-missing"])
+        code = re.search(r"notes:[0-9a-f]{8}", self.says(CONSENT))[0]
+        self.server.run(["pipeline", "verify", "--recheck=0s"])
+
+        self.highwater("connector", "patch", "shop-copy", f"{CONSENT}={code}")
         self.expect("notes", "\n".join(SOURCE_ROWS))
 
     def test_an_empty_table_that_no_apply_has_checked_stays_empty(self):
@@ -223,15 +297,9 @@ class Merges(PipelineCase):
         """Starts the pipeline `shop`, and merges the orders of the database `other` into its copy."""
         self.start(settings=MERGING)
         self.sql(f"CREATE TABLE orders (id int PRIMARY KEY, note text); INSERT INTO orders VALUES {rows}", "other")
-        copy = self.login("copy") | {"settings": MERGING, "overwrite": True}
-        self.write({"copy": copy}, **self.login("other"))
+        self.write({"copy": self.login("copy") | {"settings": MERGING}}, **self.login("other"))
         self.file.write_text(self.file.read_text().replace('"shop"', '"south"'))
-
-        refusal = self.server.run(["pipeline", "apply", str(self.file), "--yes"]).stderr
-        code = re.search(r"--confirm (\S+)", refusal)[1]
-        url = self.url("copy").replace("app@", "open@")
-        self.highwater("allow-overwrite", url, "--confirm", code)
-        self.apply("--yes")
+        self.assertNotIn("no consent covers", self.apply("--yes"))
 
     def test_equal_keys_stop_the_second_source_until_the_row_is_gone(self):
         self.merge("(1, 'south')")
@@ -242,6 +310,27 @@ class Merges(PipelineCase):
         self.expect("orders", "5|old order")
         self.highwater("connector", "restart", "south-copy")
         self.expect("orders", "1|south\n5|old order")
+
+    def test_a_shared_table_keeps_its_name_and_is_equal_to_each_source(self):
+        self.merge("(10, 'south')")
+        self.expect("orders", "1|old order\n10|south")
+        for name in "shop", "south":
+            self.highwater("pipeline", "verify", name, "--recheck=0s")
+
+        self.sql("ALTER TABLE orders RENAME TO sales; UPDATE sales SET note = 'renamed'", "other")
+        self.expect("orders", "1|old order\n10|renamed")
+        self.sql("UPDATE orders SET note = 'north'")
+        self.expect("orders", "1|north\n10|renamed")
+        self.assertEqual(self.rows("sales"), "")
+
+        copy = self.login("copy") | {"settings": MERGING, "rename": {"sales": "orders"}}
+        self.write({"copy": copy}, **self.login("other"))
+        self.file.write_text(self.file.read_text().replace('"shop"', '"south"'))
+        self.apply("--yes")
+        self.highwater("pipeline", "verify", "south", "--recheck=0s")
+
+        self.sql("DELETE FROM orders WHERE id = 10", "copy")
+        self.assertIn("1 missing", self.highwater("pipeline", "verify", "south", "--recheck=0s", code=1))
 
     def test_disjoint_keys_merge_and_a_later_collision_stops_the_first_source(self):
         self.merge("(10, 'south'), (11, 'south')")

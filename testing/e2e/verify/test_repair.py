@@ -122,7 +122,7 @@ class Repair(ReplicateTest):
         shard = Schema.create("postgres")
         shard.run("CREATE TABLE orders (id int PRIMARY KEY, n int, note varchar(20))")
         shard.run("INSERT INTO orders VALUES (8, 0, 'shard')")
-        merging = "--overwrite --sink-set truncate.enabled=false --sink-set snapshot.delete.enabled=false"
+        merging = "--sink-set truncate.enabled=false --sink-set snapshot.delete.enabled=false"
         self.addCleanup(self.paste, "Remove", self.replicate(shard, target, f"--until-caught-up {merging}"))
         self.assertIn("other tables or connectors", self.repair(exit_code=1))
         self.assertIn("shard", target.run(ROWS))

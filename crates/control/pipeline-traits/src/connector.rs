@@ -102,6 +102,11 @@ pub fn is_set(config: &Value, key: &str, value: &str) -> bool {
     config[key].as_str().is_some_and(|text| text.trim().eq_ignore_ascii_case(value))
 }
 
+/// Returns true if a sink has the settings with which several sources can share its tables.
+pub fn is_merging(sink: &Value) -> bool {
+    ["truncate.enabled", "snapshot.delete.enabled"].iter().all(|key| is_set(sink, key, "false"))
+}
+
 /// Returns true if a sink appends each change instead of applying it.
 pub fn is_history(sink: &Value) -> bool {
     plain(&sink["write.mode"]).trim().eq_ignore_ascii_case("history")

@@ -32,6 +32,11 @@ impl Row {
         self.label = label.to_vec();
     }
 
+    /// Returns true if this database has more rows with the key than the `other`.
+    pub(crate) fn outnumbers(&self, other: &Self) -> bool {
+        self.aspect(0) > other.aspect(0)
+    }
+
     fn aspect(&self, at: usize) -> u64 {
         self.aspects.get(at).copied().unwrap_or(0)
     }

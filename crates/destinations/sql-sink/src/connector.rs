@@ -12,7 +12,7 @@ use highwater_sink_task::{ApplyTask, Store};
 
 use crate::error::code;
 use crate::shared::settings::{
-    InsertMode, KeyMode, Settings, WriteMode, confluent, keys, url_warnings,
+    InsertMode, KeyMode, OVERWRITE_CONSENT, Settings, WriteMode, confluent, keys, url_warnings,
 };
 use crate::shared::target::Target;
 use crate::write::{Handovers, SqlStore};
@@ -85,6 +85,25 @@ impl Default for SqlSinkConnector {
     }
 }
 
+/// Rejects an item of [`OVERWRITE_CONSENT`] that is neither a code nor the name of one table.
+fn consent_problem(item: &str) -> Option<Problem> {
+    let is_digest =
+        |it: &str| it.len() == 8 && it.chars().all(|it| matches!(it, '0'..='9' | 'a'..='f'));
+    let is_valid = match item.rsplit_once(':') {
+        Some((label, digest)) => !label.is_empty() && is_digest(digest) && !label.contains(' '),
+        None => !item.contains('*'),
+    };
+    if is_valid {
+        return None;
+    }
+
+    let message = format!(
+        "has {item}, which is not a code such as notes:5f0c1e7a; copy each code from the status, \
+         and separate them with commas"
+    );
+    Some(Problem::new(OVERWRITE_CONSENT, message))
+}
+
 #[async_trait]
 impl SinkConnector for SqlSinkConnector {
     fn classes(&self) -> &'static [&'static str] {
@@ -122,7 +141,9 @@ impl SinkConnector for SqlSinkConnector {
         };
         let source = settings.schema_copy.source.as_ref();
         let of_source = source.and_then(|source| source.iam_problem("schema.source.url"));
-        settings.address.iam_problem("connection.url").into_iter().chain(of_source).collect()
+        let of_target = settings.address.iam_problem("connection.url");
+        let of_consent = settings.consented_tables.iter().find_map(|item| consent_problem(item));
+        [of_target, of_source, of_consent].into_iter().flatten().collect()
     }
 
     fn warnings(&self, config: &Config) -> Vec<Finding> {
@@ -176,6 +197,16 @@ impl SinkConnector for SqlSinkConnector {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_consent_is_a_code_or_a_name() {
+        for item in ["notes", "shop.notes", "notes:5f0c1e7a", "it's:*:5f0c1e7a"] {
+            assert!(consent_problem(item).is_none(), "{item}");
+        }
+        for item in ["*", "shop.*", "notes:", "notes:5f0c", ":5f0c1e7a", "a:5f0c1e7a b:5f0c1e7a"] {
+            assert!(consent_problem(item).is_some(), "{item}");
+        }
+    }
 
     #[test]
     fn tls_true_warns_unless_the_url_decides_about_verification() {

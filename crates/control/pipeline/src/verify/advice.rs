@@ -2,7 +2,7 @@
 
 use highwater_connector::SnapshotGap;
 use highwater_connector::remedy::DISCARDS;
-use highwater_pipeline_traits::connector::{Connector, Pipeline};
+use highwater_pipeline_traits::connector::{Connector, Pipeline, is_merging};
 use highwater_pipeline_traits::selection::{qualified, selected};
 use highwater_pipeline_traits::text::shell_word;
 use highwater_verify::{DifferenceKind, Listed, TableReport};
@@ -82,6 +82,7 @@ pub(crate) fn obstacle(
     let table = &report.source;
     let [missing, extra, different, _] = report.counts;
     let lacks_schema = report.is_missing || !report.missing_columns.is_empty();
+    let has_only_extra = !lacks_schema && extra > 0 && missing + different == 0;
     let keeps_rows = source.list("skipped.operations").any(|operation| operation == "d")
         || ["delete.enabled", "snapshot.delete.enabled"]
             .iter()
@@ -116,7 +117,12 @@ pub(crate) fn obstacle(
             shell_word(&source.name),
             shell_word(&qualified(table))
         )
-    } else if keeps_rows && !lacks_schema && extra > 0 && missing + different == 0 {
+    } else if has_only_extra && is_merging(&sink.config) {
+        format!(
+            "destination {} merges, so the rows that only {} has may be those of another source; keep them",
+            sink.name, report.target
+        )
+    } else if has_only_extra && keeps_rows {
         format!(
             "the pipeline's settings keep the rows that were deleted from {table}; delete them in the target if you do not need them"
         )

@@ -11,7 +11,9 @@ use highwater_api::verify::{FinishedComparison, TableRemedy, VerifyState};
 use highwater_cdc::decode::JournalField;
 use highwater_connector::{TableDescription, UrlForm, name_parts};
 use highwater_database::Address;
-use highwater_pipeline_traits::connector::{Connector, Connectors, Pipeline, is_history};
+use highwater_pipeline_traits::connector::{
+    Connector, Connectors, Pipeline, is_history, is_merging,
+};
 use highwater_pipeline_traits::endpoint::source_address;
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::host::Host;
@@ -26,7 +28,7 @@ use highwater_pipeline_traits::selection::{
 use highwater_pipeline_traits::server::{Server, fetch, own_path};
 use highwater_pipeline_traits::text::shell_word;
 use highwater_verify::{
-    CopyOptions, Database, Engine, Error, Listed, Options, RowSource, TableReport,
+    CopyOptions, Database, Engine, Error, Listed, Options, RowSource, TableName, TableReport,
 };
 use serde_json::json;
 
@@ -391,13 +393,15 @@ impl StoredPipeline {
         let mut progress = api.operator().progress();
         let mut options = CopyOptions::default();
         options.base.recheck = recheck.unwrap_or(options.base.recheck);
+        let timeout = options.base.statement_timeout;
+        let merged = merged_tables(&*verifier, &pipeline.sink, timeout).await?;
 
         // A source whose connector reads the rows is compared in one session.
-        let timeout = options.base.statement_timeout;
         if let Some(rows) = self.open_current_rows(api, source, timeout).await? {
             verifier.connect(api.operator(), timeout).await?;
             let all = rows.tables();
             let mut tables = self.select(api, &*verifier, pipeline, &all, &mut options).await?;
+            options.shapes.merged_tables.clone_from(&merged);
             // A table that the source cannot capture is reported as unchecked.
             let mut uncaptured = Vec::new();
             tables.retain(|Listed { name, .. }| {
@@ -423,6 +427,7 @@ impl StoredPipeline {
             verifier.connect(api.operator(), options.base.statement_timeout).await?;
             let all = selectable_tables(&mut database, &pipeline.source.config).await?;
             let tables = self.select(api, &*verifier, pipeline, &all, &mut options).await?;
+            options.shapes.merged_tables.clone_from(&merged);
             options.base.max_keys =
                 (MAX_KEYS / tables.len().max(1)).clamp(options.base.max_keys, MAX_TABLE_KEYS);
             let mut side = SourceTables::new(database, &address, &tables, options);
@@ -440,6 +445,26 @@ impl StoredPipeline {
         }
         Ok((combined, all_tables))
     }
+}
+
+/// Lists the target tables that other sinks write too. Returns `None` unless `sink` merges.
+async fn merged_tables(
+    verifier: &dyn Verifier,
+    sink: &Connector,
+    timeout: Duration,
+) -> Result<Option<BTreeSet<TableName>>, CommandError> {
+    let Some(address) = verifier.address().filter(|_| is_merging(&sink.config)) else {
+        return Ok(None);
+    };
+
+    let mut target = Database::connect(address, "target", timeout).await?;
+    let mut merged = BTreeSet::new();
+    for Listed { name, .. } in target.tables().await? {
+        if verifier.is_shared(&mut target, &name, &sink.name).await? {
+            merged.insert(name);
+        }
+    }
+    Ok(Some(merged))
 }
 
 /// Returns the first parts of the names of the described tables.

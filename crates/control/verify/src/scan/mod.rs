@@ -155,6 +155,14 @@ struct Comparison<'a, D> {
     open: BTreeMap<usize, OpenTable>,
 }
 
+/// Returns true if the target table of `reports[at]` has the rows of other source tables too.
+fn is_merged(options: &CopyOptions, reports: &[TableReport], at: usize) -> bool {
+    let target = &reports[at].target;
+    options.shapes.merged_tables.as_ref().is_some_and(|merged| {
+        merged.contains(target) || reports.iter().filter(|it| it.target == *target).count() > 1
+    })
+}
+
 impl<D: Sides> Comparison<'_, D> {
     /// Records a table's failure in its report. A broken connection is returned as an error, which
     /// ends the whole comparison.
@@ -203,6 +211,9 @@ impl<D: Sides> Comparison<'_, D> {
         let mut differing = differing_keys(sides);
         if self.copy_options.allows_missing_rows {
             differing.retain(|key| sides[1].sums.contains_key(key));
+        }
+        if is_merged(self.copy_options, &self.reports, at) {
+            differing.retain(|key| sides[0].sums.contains_key(key));
         }
 
         for keys in differing.chunks(D::batch_keys(pair)) {

@@ -24,6 +24,7 @@ impl<D: Sides> Comparison<'_, D> {
         let mut failures = Vec::new();
         for (at, OpenTable { pair, suspects, .. }) in &mut self.open {
             let keys: Vec<Key> = suspects.keys().cloned().collect();
+            let is_merged = super::is_merged(self.copy_options, &self.reports, *at);
             for keys in keys.chunks(D::batch_keys(pair)) {
                 let rows = match self.databases.look_up(*at, pair, keys).await {
                     Ok(rows) => rows,
@@ -34,8 +35,9 @@ impl<D: Sides> Comparison<'_, D> {
                     }
                 };
                 for (key, rows) in keys.iter().zip(rows) {
-                    // The row has expired since the scan.
-                    if self.copy_options.allows_missing_rows && rows[1] == Row::default() {
+                    let has_expired =
+                        self.copy_options.allows_missing_rows && rows[1] == Row::default();
+                    if has_expired || is_merged && rows[1].outnumbers(&rows[0]) {
                         suspects.remove(key);
                         continue;
                     }

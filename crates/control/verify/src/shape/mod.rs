@@ -8,6 +8,7 @@
 mod condition;
 mod value;
 
+use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::panic::RefUnwindSafe;
 use std::sync::Arc;
@@ -32,12 +33,17 @@ pub trait ShapeLookup: Debug + Send + Sync + RefUnwindSafe {
 
 /// The shaping rules of a comparison. The default has none.
 #[derive(Clone, Debug, Default)]
-pub struct CopyShapes(Option<Arc<dyn ShapeLookup>>);
+pub struct CopyShapes {
+    lookup: Option<Arc<dyn ShapeLookup>>,
+    /// For a sink that merges, the target tables that other sinks write too. A row that only the target
+    /// has is no difference in those, nor in the copy of several source tables.
+    pub merged_tables: Option<BTreeSet<TableName>>,
+}
 
 impl CopyShapes {
     /// Takes the rules from `lookup`.
     pub fn new(lookup: impl ShapeLookup + 'static) -> Self {
-        Self(Some(Arc::new(lookup)))
+        Self { lookup: Some(Arc::new(lookup)), merged_tables: None }
     }
 
     /// Returns true if one of these columns may be masked, so that its reported values find no source row.
@@ -54,11 +60,11 @@ impl CopyShapes {
     }
 
     pub(crate) fn copy_name(&self, table: &TableName) -> Option<String> {
-        self.0.as_ref()?.copy_name(table)
+        self.lookup.as_ref()?.copy_name(table)
     }
 
     pub(crate) fn of(&self, table: &TableName) -> Result<ComparedShape, Error> {
-        let Some(lookup) = &self.0 else { return Ok(ComparedShape::default()) };
+        let Some(lookup) = &self.lookup else { return Ok(ComparedShape::default()) };
         let shape = lookup.shape_of(table).transpose().map_err(|error| inapplicable(&error))?;
         Ok(ComparedShape { shape, lacks_key: lookup.lacks_mask_key() })
     }

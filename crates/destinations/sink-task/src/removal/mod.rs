@@ -49,6 +49,12 @@ impl ReplacingRead {
         }
     }
 
+    /// Returns the read as one that an operator has requested.
+    #[must_use]
+    pub fn with_consent(self) -> Self {
+        Self { reason: ReadReason::Requested, ..self }
+    }
+
     /// Describes the read that will follow a migration, for which the sink must empty the copy.
     pub fn after_migration(trail: &str, table: &str) -> Self {
         Self {

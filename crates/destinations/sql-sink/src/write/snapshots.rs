@@ -92,6 +92,7 @@ pub(super) fn tracked_keys(settings: &Settings, binding: &Binding) -> Option<Sna
 
 fn replacing_read(mark: &Entry, state: &CopyState) -> ReplacingRead {
     match &state.stop {
+        Some(stop) if stop.has_consent => ReplacingRead::of_mark(&mark.record).with_consent(),
         // A table that has just been claimed has no rows that must stay.
         Some(stop) if stop.claim.as_ref().is_none_or(|claim| claim.is_rename) => {
             catch_up_read(&mark.record)

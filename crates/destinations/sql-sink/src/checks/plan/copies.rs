@@ -35,7 +35,7 @@ use crate::shared::evolve::{TableMapping, Widening};
 use crate::shared::sql::bookkeeping::{
     OFFSETS, RowContents, RowKey, StoredRow, TABLES, joined_mappings,
 };
-use crate::shared::target::written_table;
+use crate::shared::target::{awaited_table, written_table};
 use crate::shared::types::can_postpone;
 
 /// The `defect` value with which the sink marks a target table that was dropped, until a complete
@@ -524,6 +524,15 @@ pub(crate) async fn remove_written(
     let written: Vec<_> = rows.iter().filter_map(|row| written_table(&row.contents)).collect();
     tables.retain(|table| !written.iter().any(|name| is_named(table, name)));
     Ok(())
+}
+
+/// Lists the names of the tables that a sink needs, and has been unable to claim.
+pub(crate) async fn awaited_tables(
+    target: &mut Database,
+    sink: &str,
+) -> Result<Vec<String>, CommandError> {
+    let rows = stored_rows(target, sink).await?;
+    Ok(rows.iter().filter_map(|row| Some(awaited_table(&row.contents)?.to_string())).collect())
 }
 
 /// Reads the wider types that a sink has postponed.

@@ -88,12 +88,13 @@ impl OverwriteGuard {
     }
 
     /// Fails if the sink must not take over one of the `joining` tables. `existing` lists the
-    /// target's tables.
+    /// target's tables, and `merged` those whose rows the sink leaves alone.
     pub(crate) async fn check(
         &mut self,
         target: &mut Database,
         joining: &[&TableName],
         existing: &BTreeSet<TableName>,
+        merged: &BTreeSet<TableName>,
     ) -> Result<()> {
         let mut guarded = BTreeMap::<String, Vec<&TableName>>::new();
         for table in joining {
@@ -118,8 +119,8 @@ impl OverwriteGuard {
 
             // An existing table is protected if it has rows, and the database is live or a file copied it before.
             let protected = tables.iter().copied().filter(|table| {
-                existing.contains(*table)
-                    && (protection.is_live(&self.sink) || self.is_repeated(&schema, table))
+                let is_repeated = !merged.contains(*table) && self.is_repeated(&schema, table);
+                existing.contains(*table) && (protection.is_live(&self.sink) || is_repeated)
             });
             let filled = tables_with_rows(target, protected.collect()).await?;
             let refusal = self.refusal(protection, &tables, &filled);

@@ -13,8 +13,9 @@ use super::replaced::has_placeholder_name;
 use crate::checks::stored::has_table;
 use crate::definitions::counters::WrittenTable;
 use crate::shared::sql::bookkeeping::{
-    IS_REGISTRATION, Registration, RowContents, StoredRow, TABLES,
+    IS_REGISTRATION, Registration, RowContents, StoredRow, TABLES, table_rows_condition,
 };
+use crate::shared::target::written_table;
 
 /// Lists the tables that `sink`, or any sink, has written, except those with placeholder names.
 pub(crate) async fn written_tables(
@@ -39,6 +40,25 @@ pub(crate) async fn written_tables(
         }
     }
     Ok(written)
+}
+
+/// Lists the names of the tables that the sinks other than `sink` have written.
+pub(super) async fn written_by_others(
+    target: &mut Database,
+    sink: &str,
+) -> Result<Vec<String>, CommandError> {
+    if !has_table(target, TABLES).await? {
+        return Ok(Vec::new());
+    }
+
+    let sql = format!(
+        "SELECT {} FROM {TABLES} WHERE connector <> {} AND {}",
+        StoredRow::COLUMNS,
+        target.engine.literal(sink),
+        table_rows_condition()
+    );
+    let rows = StoredRow::parse_all(target.rows(&sql).await?);
+    Ok(rows.iter().filter_map(|row| written_table(&row.contents).cloned()).collect())
 }
 
 pub(super) fn qualified(name: &TableName) -> String {

@@ -95,7 +95,7 @@ fn replacement_query(engine: Engine, copy: &TableName, marker: Option<&Marker>) 
             engine.literal(&copy.quoted(engine))
         ),
         Engine::MySql => format!(
-            "SELECT 1 FROM information_schema.tables WHERE table_schema = {} AND table_name = {} AND table_comment <> {table}",
+            "SELECT 1 FROM information_schema.tables WHERE table_schema = {} AND table_name = {} AND RIGHT(table_comment, CHAR_LENGTH({table})) <> {table}",
             engine.literal(&copy.schema),
             engine.literal(&copy.table)
         ),

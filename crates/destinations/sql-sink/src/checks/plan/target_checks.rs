@@ -4,24 +4,24 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_connector::name_pattern;
-use highwater_pipeline_traits::connector::Connector;
+use highwater_pipeline_traits::connector::{Connector, is_merging};
 use highwater_pipeline_traits::endpoint::Endpoint;
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::kind::rejected;
 use highwater_pipeline_traits::remedy::{Choice, OVERWRITE, Remedy};
 use highwater_pipeline_traits::selection::{Narrowing, name_filter, selected};
 use highwater_pipeline_traits::{reads_only, remedy};
-use highwater_verify::{Cause, Database, Engine, Error, Listed, TableName};
+use highwater_verify::{Cause, Database, Engine, Error, Listed, TableName, TargetNames};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::copies::remove_written;
+use super::copies::{awaited_tables, remove_written};
 use super::earlier_copy::{self, Differences, Pair};
 use super::folded_names;
 use super::obstacles::{self, Features, TargetObstacle, listed};
 use super::offers::{Candidates, OfferedTables};
 use super::overwrite::OverwriteGuard;
-use super::registrations::full_name;
+use super::registrations::{full_name, is_named, written_by_others};
 use super::replaced::{any_row, find_rows};
 use crate::checks::stored::config::sink_address;
 use crate::shared::sql::bookkeeping::OFFSETS;
@@ -57,6 +57,25 @@ pub(crate) struct CheckSetup<'a> {
     pub(crate) new_sink: Option<&'a Value>,
     /// The configuration of an existing sink that gets the settings which its new tables need.
     pub(crate) growing_sink: Option<&'a Value>,
+}
+
+impl CheckSetup<'_> {
+    /// Returns those of `tables` in which the sink joins another one. It replaces no rows there, so it
+    /// needs neither an empty table nor a consent.
+    pub(crate) async fn merged(
+        &self,
+        target: &mut Database,
+        tables: &[&TableName],
+    ) -> Result<BTreeSet<TableName>, CommandError> {
+        if !self.new_sink.or(self.growing_sink).is_some_and(is_merging) {
+            return Ok(BTreeSet::new());
+        }
+
+        let written = written_by_others(target, self.sink).await?;
+        let mut merged: BTreeSet<_> = tables.iter().copied().cloned().collect();
+        merged.retain(|table| written.iter().any(|name| is_named(table, name)));
+        Ok(merged)
+    }
 }
 
 /// The information collected by a successful check of the target database.
@@ -157,28 +176,19 @@ pub(crate) async fn check_target(
         }
     };
 
-    // No two tables may share a copy, and none may take the name of the sink's own table.
-    let mut copies = BTreeMap::from([(offsets_table.clone(), None)]);
     let owners: BTreeSet<TableName> = tables.iter().map(copied_table).collect();
-    for table in &owners {
-        let copy = names.of(table);
-        if let Some(other) = copies.insert(copy.clone(), Some(table)) {
-            let other = other.map_or_else(|| "the sink's offsets".to_owned(), ToString::to_string);
-            return Err(rejected(
-                &format!("{other} and {table} would both be written to {copy}"),
-                remedy![
-                    "leave one out with ",
-                    Choice::Tables,
-                    ", or add ",
-                    Choice::sink_setting("table.name.format", "${source.schema}_${source.table}")
-                ],
-            ));
-        }
-    }
-
+    let copies = distinct_copies(&owners, &names, &offsets_table)?;
     reject_source(source, target, copies.keys(), setup).await?;
 
-    let wanted = copies.keys().map(|copy| (copy, existing.contains(copy)));
+    // A table that has stopped alone reports its own cause, which must not block an edit for the others.
+    let stopped = if setup.new_sink.is_none() {
+        awaited_tables(target, setup.sink).await?
+    } else {
+        Vec::new()
+    };
+    let running = || copies.keys().filter(|copy| !stopped.iter().any(|it| is_named(copy, it)));
+
+    let wanted = running().map(|copy| (copy, existing.contains(copy)));
     let mut problems = Vec::from_iter(missing_privileges(target, wanted, setup).await?);
 
     // The copies that the sink has already written may have rows.
@@ -199,7 +209,7 @@ pub(crate) async fn check_target(
 
     // The cut-over fills the copy of an unlogged table, and the sink never writes to it.
     let unlogged: Vec<_> = unlogged_tables(source).await?.iter().map(|it| names.of(it)).collect();
-    let of_sink = copies.keys().filter(|copy| !unlogged.contains(copy));
+    let of_sink = running().filter(|copy| !unlogged.contains(copy));
     let features = Features::read(target, &of_sink.collect()).await?;
     if setup.new_sink.is_some() && !setup.folds_names {
         problems.extend(folded_names::check(source, target, tables, &names).await?);
@@ -214,8 +224,10 @@ pub(crate) async fn check_target(
         remove_written(target, setup.sink, &mut joining).await?;
     }
 
-    guard.check(target, &joining, &existing).await?;
+    let merged = setup.merged(target, &joining).await?;
+    guard.check(target, &joining, &existing, &merged).await?;
     let suspension = joining_suspension(target, setup, &joining, &mut problems).await?;
+    joining.retain(|copy| !merged.contains(*copy));
     let joining_copies: BTreeSet<_> = joining.iter().copied().collect();
     if !setup.may_overwrite {
         joining.retain(|copy| existing.contains(*copy));
@@ -232,7 +244,7 @@ pub(crate) async fn check_target(
         candidate.is_joining |= joining_copies.contains(&names.of(&copied_table(table)));
     }
 
-    candidates.retain(|copy, _| existing.contains(copy));
+    candidates.retain(|copy, _| existing.contains(copy) && !merged.contains(copy));
     checked.offered = OfferedTables::choose(target, setup, guard, &candidates).await?;
     checked.sink_settings.extend(suspension);
 
@@ -247,6 +259,32 @@ pub(crate) async fn check_target(
             earlier_copy::compare(source, target, &pairs, [setup.config, sink]).await?;
     }
     Ok(checked)
+}
+
+/// Returns the source table of each copy. No two tables may share a copy, and none may take the name
+/// of the sink's own table.
+fn distinct_copies<'a>(
+    owners: &'a BTreeSet<TableName>,
+    names: &TargetNames,
+    offsets_table: &TableName,
+) -> Result<BTreeMap<TableName, Option<&'a TableName>>, CommandError> {
+    let mut copies = BTreeMap::from([(offsets_table.clone(), None)]);
+    for table in owners {
+        let copy = names.of(table);
+        if let Some(other) = copies.insert(copy.clone(), Some(table)) {
+            let other = other.map_or_else(|| "the sink's offsets".to_owned(), ToString::to_string);
+            return Err(rejected(
+                &format!("{other} and {table} would both be written to {copy}"),
+                remedy![
+                    "leave one out with ",
+                    Choice::Tables,
+                    ", or add ",
+                    Choice::sink_setting("table.name.format", "${source.schema}_${source.table}")
+                ],
+            ));
+        }
+    }
+    Ok(copies)
 }
 
 /// Fails if the source connector captures one of the `copies`.

@@ -80,7 +80,10 @@ pub(crate) async fn check_target(
     for (copy, candidate) in &mut candidates {
         candidate.is_joining = copies.contains(&copy);
     }
-    guard.check(target, &copies, &existing.iter().cloned().collect()).await?;
+    let merged = setup.merged(target, &copies).await?;
+    guard.check(target, &copies, &existing.iter().cloned().collect(), &merged).await?;
+    copies.retain(|copy| !merged.contains(*copy));
+    candidates.retain(|copy, _| !merged.contains(copy));
 
     if !setup.may_overwrite {
         let filled = filled_tables(target, copies, problems.is_empty()).await?;

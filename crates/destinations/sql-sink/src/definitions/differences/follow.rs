@@ -135,7 +135,7 @@ impl CopierPass {
 
             let plan = planner.plan(gap);
             if let DefinitionGap::Changed { target, .. } = gap
-                && target.is_marker
+                && target.commented_kind.as_deref() == Some("table")
                 && !plan.attempts.is_empty()
             {
                 forget_marker(runner, target, &mut mappings).await?;

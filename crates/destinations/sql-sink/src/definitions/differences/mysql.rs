@@ -11,7 +11,7 @@ use crate::definitions::reader::CatalogSession;
 use crate::definitions::text::{identifier, moved_definition, words};
 use crate::error::Result;
 use crate::shared::record::TableName;
-use crate::shared::sql::{MARKER, SinkDialect as _};
+use crate::shared::sql::{Marker, SinkDialect as _};
 use crate::shared::target::ShownGrants;
 use crate::shared::types::Engine;
 
@@ -130,14 +130,14 @@ impl TableItems<'_> {
     fn options(&self, facts: &[String]) -> Vec<DefinitionItem> {
         let [kind, engine, collation, comment, options] = facts else { return Vec::new() };
         // The sink recognizes its tables by such a comment.
-        let shown = if comment.starts_with(MARKER) { "" } else { comment };
+        let (shown, _) = Marker::split_comment(comment);
         let mut items = vec![
             self.item("option", "engine", engine),
             self.set_by(&format!("COLLATE {collation}"), self.item("option", "collate", collation)),
             self.set_by(
                 &format!("COMMENT {}", ENGINE.literal(shown)),
                 DefinitionItem {
-                    is_marker: shown != comment,
+                    is_marker: shown.is_empty() && !comment.is_empty(),
                     ..self.item("comment on table", "", shown)
                 },
             ),

@@ -28,10 +28,20 @@ impl<'a> RowOwners<'a> {
         Self {
             engine,
             binding,
-            list_id: id(&format!("owners\0{table}")),
-            owner_id: id(&format!("owner\0{owner}")),
+            list_id: list_id(table),
+            owner_id: owner_id(owner),
             hash: row_hash(engine, &columns),
         }
+    }
+
+    /// Returns the statement that gives all listed rows of the owner `from` to the owner `to`.
+    pub(crate) fn transfer(table: &str, from: &str, to: &str) -> String {
+        format!(
+            "UPDATE {SNAPSHOT_KEYS} SET connector_id = {} WHERE table_id = {} AND connector_id = {}",
+            owner_id(to),
+            list_id(table),
+            owner_id(from)
+        )
     }
 
     /// Returns conditions that together select the target's rows with the keys of `rows`.
@@ -122,6 +132,14 @@ impl<'a> RowOwners<'a> {
             }
         }
     }
+}
+
+fn list_id(table: &str) -> i64 {
+    id(&format!("owners\0{table}"))
+}
+
+fn owner_id(owner: &str) -> i64 {
+    id(&format!("owner\0{owner}"))
 }
 
 fn key_columns(binding: &Binding) -> Vec<String> {

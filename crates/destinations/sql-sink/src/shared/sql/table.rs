@@ -20,7 +20,7 @@ use crate::shared::types::{
 
 const KEY_DIGITS: &str = "a key must keep all its fractional digits, so it needs a text column";
 
-/// The prefix of the table comment with which the sink marks the tables that it creates in MySQL.
+/// The prefix of the word in a comment with which the sink marks the tables that it claims in MySQL.
 pub(crate) const MARKER: &str = "highwater:";
 
 /// The start of the comment on a MySQL column that was narrowed for a foreign key or a counter. Its
@@ -40,6 +40,16 @@ pub(crate) struct Marker {
 }
 
 impl Marker {
+    /// Splits a MySQL table's comment into its owner's text and the marker, which is the last word.
+    pub(crate) fn split_comment(comment: &str) -> (&str, &str) {
+        if comment.starts_with(MARKER) {
+            return ("", comment);
+        }
+
+        let is_marker = |word: &str| word.strip_prefix(MARKER).is_some_and(|it| !it.is_empty());
+        comment.rsplit_once(' ').filter(|(_, word)| is_marker(word)).unwrap_or((comment, ""))
+    }
+
     /// Returns whether `self` and `other` identify the same target table, or `None` if that cannot
     /// be determined.
     pub(crate) fn is_same(&self, other: &Self) -> Option<bool> {

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use highwater_connector::Generation;
 use serde::{Deserialize, Serialize};
 
 use super::Target;
@@ -15,7 +16,7 @@ use crate::shared::record::{TableName, source_table};
 use crate::shared::sql::bookkeeping::{
     OFFSETS, RowContents, RowGroup, RowKey, SingleRow, StoredRow, TABLES, joined_mappings,
 };
-use crate::shared::sql::{SinkDialect as _, Table, literal};
+use crate::shared::sql::{MARKER, SinkDialect as _, Table, literal};
 use crate::shared::types::Engine;
 
 /// The condition under which a sink may claim a table. A later variant allows more.
@@ -172,6 +173,18 @@ impl Target {
         }
     }
 
+    /// Appends a new marker to the comment of a MySQL table. That commits an open transaction.
+    pub(crate) async fn mark(&mut self, table: &TableName) -> Result<Table> {
+        let own = self.query(&super::mysql_catalog::comment(table)).await?.concat().concat();
+        let comment = format!("{own} {MARKER}{}", Generation::mint());
+        let sql = format!(
+            "ALTER TABLE {} COMMENT = {}",
+            Engine::MySql.qualified(table),
+            literal(comment.trim_start())
+        );
+        self.define(table, &sql, |table| !table.marker.table.is_empty()).await
+    }
+
     /// Returns the OIDs of the PostgreSQL tables of which `table` is a partition.
     pub(crate) async fn ancestors(&mut self, table: &TableName) -> Result<Vec<String>> {
         if self.engine() != Engine::Postgres {
@@ -194,6 +207,12 @@ pub(crate) fn written_table(contents: &RowContents) -> Option<&String> {
         }
         _ => None,
     }
+}
+
+/// Returns the table that a row shows its sink to need, and to be unable to claim.
+pub(crate) fn awaited_table(contents: &RowContents) -> Option<TableName> {
+    let RowContents::Note(RowKey::State(_), json) = contents else { return None };
+    Some(super::CopyState::parse(json).stop?.claim?.table)
 }
 
 #[cfg(test)]

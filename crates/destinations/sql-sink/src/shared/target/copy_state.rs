@@ -370,6 +370,12 @@ impl Target {
         self.change_state(name, |state| state.with_stop(stop)).await
     }
 
+    /// Records that the read which ends the stop in `state` may remove all other rows of `table`.
+    pub(crate) async fn note_consent(&mut self, table: &str, state: &CopyState) -> Result<()> {
+        let stop = state.stop.clone().map(|stop| TableStop { has_consent: true, ..stop });
+        self.replace_state(table, state, &CopyState { stop, ..state.clone() }).await
+    }
+
     /// Removes the stop of a table for which no read will come. The table remains incomplete.
     pub(crate) async fn end_stop(&mut self, table: &str) -> Result<()> {
         let Some(old) = self.defects().await?.remove(table) else { return Ok(()) };

@@ -36,7 +36,7 @@ use highwater_database::{Address, IAM_REMEDY, TextRows as Rows};
 pub(crate) use self::checkpoint::{
     Checkpoint, Checkpoints, Fence, is_own_table, mysql_registry_definition,
 };
-pub(crate) use self::claims::{Offer, Offers, written_table};
+pub(crate) use self::claims::{Offer, Offers, awaited_table, written_table};
 pub(crate) use self::cleanup::Cleanup;
 pub(crate) use self::constraints::Violation;
 pub(crate) use self::copy_state::{CopyEvent, CopyName, CopyState, Defect, Defects, dismissal};

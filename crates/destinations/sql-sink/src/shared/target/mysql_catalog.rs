@@ -7,7 +7,7 @@ use super::mysql::{MySql, classified};
 use crate::error::{Cause, Result, code, stop};
 use crate::shared::record::TableName;
 use crate::shared::sql::{
-    Column, Coupling, MARKER, Marker, NARROWED, Reordering, SinkDialect as _, Table, literal,
+    Column, Coupling, Marker, NARROWED, Reordering, SinkDialect as _, Table, literal,
 };
 use crate::shared::types::{ColumnType, Engine, Origin};
 
@@ -162,8 +162,13 @@ impl MySql {
         let [create_sql, facts, columns, index_parts] = results;
         // The facts are: 0 transaction support, 1 storage engine, 2 existence of triggers, 3 comment, 4 table type.
         let fact = |at: usize| facts.first().and_then(|row| row.get(at)).map_or("", String::as_str);
+        if fact(1).is_empty() {
+            let what = format!("{name} is a view, and the sink writes only tables");
+            let remedy = "replace it with an ordinary table";
+            return Err(stop(code::TABLE, what, remedy).caused_by(Cause::WrongObjectType));
+        }
         if fact(0) != "YES" {
-            let kind = Some(fact(1)).filter(|it| !it.is_empty()).unwrap_or("a view");
+            let kind = fact(1);
             let what = format!(
                 "table {name} ({kind}) has no transactions, so it cannot commit with the checkpoint"
             );
@@ -180,7 +185,7 @@ impl MySql {
         let has_primary =
             index_parts.first().and_then(|row| row.first()).is_some_and(|it| it == "PRIMARY");
         let primary = if has_primary { keys.first().cloned() } else { None };
-        let comment = Some(fact(3)).filter(|comment| comment.starts_with(MARKER));
+        let (_, marker) = Marker::split_comment(fact(3));
 
         // A part that is an expression has no column name.
         keys.retain(|key| key.iter().all(|column| !column.is_empty()));
@@ -214,7 +219,7 @@ impl MySql {
             is_linked: has_triggers || by_keys > Coupling::None,
             primary_key: primary.map(|columns| ("DROP PRIMARY KEY".to_owned(), columns)),
             is_inherited: false,
-            marker: Marker { scope: String::new(), table: comment.unwrap_or_default().to_owned() },
+            marker: Marker { scope: String::new(), table: marker.to_owned() },
             reordering,
         })
     }
@@ -296,13 +301,19 @@ impl MySql {
 }
 
 /// Returns a query that selects the number `result` if the table `name` exists and its table
-/// comment differs from `comment`.
-pub(super) fn other_comment(name: &TableName, comment: &str, result: usize) -> String {
+/// comment does not end with `marker`.
+pub(super) fn other_comment(name: &TableName, marker: &str, result: usize) -> String {
     format!(
-        "SELECT {result} FROM {} AND table_comment <> {}",
+        "SELECT {result} FROM {} AND RIGHT(table_comment, {}) <> {}",
         own_rows("tables", name),
-        literal(comment)
+        marker.chars().count(),
+        literal(marker)
     )
+}
+
+/// Returns the query for a table's comment.
+pub(super) fn comment(name: &TableName) -> String {
+    format!("SELECT table_comment FROM {}", own_rows("tables", name))
 }
 
 /// Returns the query for the time at which a table was created, or last rebuilt.

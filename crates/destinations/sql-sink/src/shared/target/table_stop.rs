@@ -30,6 +30,9 @@ pub(crate) struct TableStop {
     /// Set if no record was rejected, and the sink could not claim the table that it needs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) claim: Option<PendingClaim>,
+    /// Whether an operator has agreed that the read replaces the rows of the claimed table.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_consent: bool,
 }
 
 /// The target table that a stopped source table needs.
@@ -50,6 +53,7 @@ impl TableStop {
             since_s: now_s,
             is_resumed: false,
             claim: None,
+            has_consent: false,
         }
     }
 

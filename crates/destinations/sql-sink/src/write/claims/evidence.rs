@@ -153,7 +153,7 @@ impl TableClaims {
         let incarnation = session.target.incarnation(&table).await?;
         let code = consent_code(candidate, &incarnation);
         if !session.settings.consented_tables.contains(&code) {
-            return Ok(Some(unclaimed(session.engine(), name, &code)));
+            return Ok(Some(unclaimed(&session.settings, name, &code)));
         }
 
         // The consent must outlast the setting, which the next consent or apply can replace.
@@ -246,13 +246,23 @@ fn renaming(engine: Engine, name: &TableName) -> String {
     }
 }
 
-fn unclaimed(engine: Engine, name: &TableName, code: &str) -> SinkError {
-    let what =
+/// Returns true if an item of [`OVERWRITE_CONSENT`] is meant for the table whose code is `code`.
+fn is_meant_for(item: &str, name: &TableName, code: &str) -> bool {
+    let [given, wanted] = [item, code].map(|it| it.rsplit_once(':').map_or(it, |(label, _)| label));
+    given == wanted || given == name.to_string()
+}
+
+fn unclaimed(settings: &Settings, name: &TableName, code: &str) -> SinkError {
+    let mut what =
         format!("the target has another table named {name}, which this sink has not claimed");
+    if settings.consented_tables.iter().any(|item| is_meant_for(item, name, code)) {
+        what = format!("{what}, and {OVERWRITE_CONSENT} names it without its current code");
+    }
+
     let remedy = format!(
         "to keep that table, exclude the source's, or run {} in the target; to let the source \
          replace its rows, run {}",
-        renaming(engine, name),
+        renaming(settings.engine(), name),
         Action::set(OVERWRITE_CONSENT, code)
     );
     stop(code::TABLE, what, remedy)
@@ -304,6 +314,30 @@ mod tests {
         assert!(code("1", "a").starts_with("my__notes:"));
         assert_ne!(code("1", "a"), code("1", "b"));
         assert_ne!(code("1", "a"), code("2", "a"));
+    }
+
+    #[test]
+    fn a_consent_without_the_current_code_is_reported() {
+        let is_reported = |given| {
+            let settings = settings(&[(OVERWRITE_CONSENT, given)]);
+            let error = unclaimed(&settings, &table_name("notes"), "notes:5f0c1e7a");
+            error.what.contains(OVERWRITE_CONSENT)
+        };
+
+        assert!(is_reported("notes") && is_reported("users,notes:00000000"));
+        assert!(!is_reported("") && !is_reported("users:5f0c1e7a"));
+    }
+
+    #[test]
+    fn a_marker_may_follow_the_owners_comment() {
+        for (comment, expected) in [
+            ("highwater:1f", ("", "highwater:1f")),
+            ("my notes highwater:1f", ("my notes", "highwater:1f")),
+            ("filled by highwater:", ("filled by highwater:", "")),
+            ("", ("", "")),
+        ] {
+            assert_eq!(Marker::split_comment(comment), expected);
+        }
     }
 
     #[test]

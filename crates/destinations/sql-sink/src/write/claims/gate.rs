@@ -80,8 +80,9 @@ impl ClaimGate {
         defects: &Defects,
     ) -> Result<()> {
         let mut waiting = BTreeMap::new();
-        for state in defects.values() {
-            let Some(TableStop { table_id, claim: Some(claim), .. }) = &state.stop else {
+        for (name, state) in defects {
+            let Some(TableStop { table_id, claim: Some(claim), has_consent, .. }) = &state.stop
+            else {
                 continue;
             };
             tables.mappings.read_if_empty(session).await?;
@@ -94,6 +95,15 @@ impl ClaimGate {
                 Err(error) if error.retry == Retry::Never => Some(error),
                 obstacle => obstacle?,
             };
+            // The first record uses up the offer, and the old rows go only at the end of the read.
+            if obstacle.is_none()
+                && !claim.is_rename
+                && !has_consent
+                && tables.claims.has_consent(session, &claim.table).await?
+            {
+                session.target.note_consent(name, state).await?;
+            }
+
             let cause = obstacle.map(|error| describe(&error, &session.settings));
             waiting.insert(table_id.clone(), WaitingTable { claim: claim.clone(), cause });
         }

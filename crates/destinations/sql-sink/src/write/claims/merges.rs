@@ -10,6 +10,7 @@ use highwater_connector::remedy::RESTART;
 use highwater_connector::text::row_data;
 
 use crate::error::{Result, SinkError, code, retry, stop};
+use crate::shared::evolve::TableMapping;
 use crate::shared::record::{Action, Row, Shape};
 use crate::shared::settings::{InsertMode, Settings};
 use crate::shared::sql::{Binding, RowOwners, Statement};
@@ -18,6 +19,9 @@ use crate::write::conversion::convert_batch;
 use crate::write::session::WriteSession;
 use crate::write::tables::MappingStore;
 use crate::write::{Entry, EntryFailure, untolerated};
+
+/// A name format that gives each table of each source its own copy.
+const SEPARATE_NAMES: &str = "${source.name}_${source.schema}_${source.table}";
 
 /// The source of a merged table's unlisted rows, as one source table sees it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -121,6 +125,27 @@ impl MergeGuard {
     ) -> Result<()> {
         self.merges = None;
         session.target.note_merge(&shape.table, rows).await
+    }
+
+    /// Lets a renamed source table keep its rows in a table that it shares with others of its source.
+    /// Owners are names, because a recovery gives all tables new ids.
+    pub(crate) async fn follow_rename(
+        &mut self,
+        session: &mut WriteSession,
+        mappings: &mut MappingStore,
+        before: &Shape,
+        after: &Shape,
+    ) -> Result<()> {
+        self.merges = None;
+        let is_own = |it: &&TableMapping| it.table == after.table && it.origin == before.source;
+        for mapping in Vec::from_iter(mappings.iter().filter(is_own).cloned()) {
+            let renamed = TableMapping { origin: after.source.clone(), ..mapping };
+            mappings.store(session, &renamed).await?;
+        }
+
+        let table = session.target.merges().await?.name_of(&after.table);
+        let sql = RowOwners::transfer(&table, &later_owner(before), &later_owner(after));
+        session.target.execute(sql).await.map(drop)
     }
 
     /// Fails if a change of `batch` would reach another source table's row. Otherwise returns the
@@ -276,13 +301,19 @@ fn reached_rows<'a>(
     by_binding.into_values().collect()
 }
 
+/// Returns the owner of the rows of a source table that is not the sink's first in its target table.
+fn later_owner(shape: &Shape) -> String {
+    let (trail, source) = shape.source.clone().unwrap_or_default();
+    format!("{trail}\0{source}")
+}
+
 async fn read_share(
     session: &mut WriteSession,
     mappings: &MappingStore,
     merges: &Merges,
     shape: &Shape,
 ) -> Result<Share> {
-    let (trail, source) = shape.source.clone().unwrap_or_default();
+    let (trail, _) = shape.source.clone().unwrap_or_default();
     let note = |sink: &String| merges.notes(&shape.table)?.get(sink).copied();
 
     let sinks = session.target.sinks_of_other_topics().await?;
@@ -299,7 +330,7 @@ async fn read_share(
     let own = note(&session.settings.connector);
     Ok(Share {
         table: merges.name_of(&shape.table),
-        owner: if is_mapped { trail } else { format!("{trail}\0{source}") },
+        owner: if is_mapped { trail } else { later_owner(shape) },
         unlisted: Unlisted::of(own, is_mapped || first.is_none(), &others),
     })
 }
@@ -350,8 +381,10 @@ fn collision(binding: &Binding, key: &[String]) -> SinkError {
         row_data(key.join(", "))
     );
     let remedy = format!(
-        "delete that row in the target, or, if another pipeline writes it, give it another key in \
-         that pipeline's source, and then run {RESTART}; or copy the sources into different tables"
+        "if another pipeline writes that row, give it another key in that pipeline's source, and then \
+         run {RESTART}; or, to give each source table of this sink a new copy and leave the present \
+         tables as they are, set table.name.format to {SEPARATE_NAMES} and request a snapshot of \
+         each table"
     );
     stop(code::TABLE, what, remedy)
 }

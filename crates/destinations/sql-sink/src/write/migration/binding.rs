@@ -20,7 +20,7 @@ use crate::shared::target::{
     CopyEvent, CopyName, Defect, EarlierRows, Offer, Target, is_own_table,
 };
 use crate::shared::types::Engine;
-use crate::write::claims::{Admission, admit};
+use crate::write::claims::{Admission, admit, mark_if_claimed};
 use crate::write::key_change::join_key_changes;
 use crate::write::lookahead::read_tables;
 use crate::write::session::WriteSession;
@@ -332,10 +332,19 @@ async fn table_for(
     }
 
     // The statement that alters or creates the table.
-    let sql = if let Some(table) = found {
+    let sql = if let Some(mut table) = found {
         if !tables.may_write(session, shape, action).await? {
             return Ok(None);
         }
+        if let Some(mapping) = &mut placed.mapping
+            && let Some(marked) =
+                Box::pin(mark_if_claimed(session, &mut tables.claims, shape, &table, is_open))
+                    .await?
+        {
+            mapping.marker = Some(marked.marker.clone());
+            table = marked;
+        }
+
         let Some(sql) = alterations(&settings, session.target.collation(), shape, &table) else {
             tables.cache.add_table(name, Arc::clone(&table));
             return Ok(Some(table));

@@ -15,6 +15,7 @@ use crate::error::Result;
 use crate::shared::evolve::TableMapping;
 use crate::shared::record::{Action, Change, Shape, source_table};
 use crate::shared::settings::{EvolutionMode, Settings};
+use crate::write::removal::is_written_by_another;
 use crate::write::session::WriteSession;
 use crate::write::tables::{MappingStore, TargetTables};
 
@@ -90,6 +91,14 @@ pub(super) async fn place_table(
     if stored.is_none() {
         stored = Box::pin(link_prepared_table(session, &mut tables.mappings, request)).await?;
     }
+    if let Some(before) = former_name_in_merge(&tables.mappings, request) {
+        if request.is_probe() {
+            return Ok(Placement::Due);
+        }
+        let TargetTables { mappings, merges, .. } = tables;
+        Box::pin(merges.follow_rename(session, mappings, before, shape)).await?;
+        return Ok(Placement::Nowhere);
+    }
     if let Some(before) = &identity.before
         && stored.as_ref().is_none_or(|own| own.columns.is_empty() && !own.is_dropped)
         && !tables
@@ -120,7 +129,10 @@ pub(super) async fn place_table(
         return follow_columns(session, tables, editor, request, own.clone()).await;
     }
 
-    let step = table_step(&session.settings, &tables.mappings, request, stored);
+    let step = match table_step(&session.settings, &tables.mappings, request, stored) {
+        TableStep::Rename(mapping) => Box::pin(rename_step(session, shape, mapping)).await?,
+        step => step,
+    };
     let mut mapping = match step {
         TableStep::Ignore => return Ok(Placement::Nowhere),
         TableStep::Wait => return Ok(Placement::Due),
@@ -141,6 +153,45 @@ pub(super) async fn place_table(
     mapping.is_renamed = is_named_by_rule(&session.settings, shape);
     mapping.has_masked_key |= masks_key(&session.settings, shape);
     follow_columns(session, tables, editor, request, mapping).await
+}
+
+/// Returns the earlier shape of a source table that the record renames, if the table is still merged
+/// with others of its source afterwards.
+fn former_name_in_merge<'a>(
+    mappings: &MappingStore,
+    request: PlacementRequest<'a>,
+) -> Option<&'a Shape> {
+    let PlacementRequest { shape, identity, .. } = request;
+    let before = identity.before.as_deref()?;
+    let is_renamed = before.source != shape.source && before.table == shape.table;
+    let is_merged = || mappings.occupant(&shape.table, "").is_some_and(|it| it.is_shared);
+    (is_renamed && is_merged()).then_some(before)
+}
+
+/// Returns the step for a copy that needs the name in `shape`. A table that another pipeline writes too
+/// keeps its name.
+async fn rename_step(
+    session: &mut WriteSession,
+    shape: &Shape,
+    mut mapping: TableMapping,
+) -> Result<TableStep> {
+    let present = shape.modified(|it| {
+        it.table.clone_from(&mapping.table);
+        it.source.clone_from(&mapping.origin);
+    });
+    if mapping.table == shape.table || !is_written_by_another(session, &present).await? {
+        return Ok(TableStep::Rename(mapping));
+    }
+    // An operator has chosen another name for this source's rows.
+    if mapping.origin == shape.source {
+        return Ok(TableStep::Claim { previous: Some(mapping) });
+    }
+
+    mapping.wanted.clone_from(&shape.table);
+    mapping.origin.clone_from(&shape.source);
+    let source = shape.source.as_ref().map(|(_, table)| table.as_str());
+    session.target.move_records(&mapping.table, &mapping.table, source).await?;
+    Ok(TableStep::Keep(mapping))
 }
 
 /// The work on a whole target table that a record needs, before its columns are compared.
