@@ -19,9 +19,7 @@ use highwater_connector::definitions::Detail;
 use highwater_http_sink::AllowedUrls;
 use highwater_pipeline_traits::connector::PASSWORD;
 use highwater_pipeline_traits::error::{CommandError, Exit, within};
-use highwater_pipeline_traits::kind::Kinds;
 use highwater_pipeline_traits::operator::{Event, Operator as _};
-use highwater_pipeline_traits::server::Server;
 use serde_json::Value;
 
 use self::request::Destination;

@@ -66,7 +66,6 @@ pub struct Admitted {
     pub(super) login: Login,
     /// The name of the source's password in the login's variables.
     pub(super) password_variable: &'static str,
-    pub(super) allowed_paths: AllowedPaths,
     pub(super) is_exact: bool,
     pub(super) destination: Destination,
     variables: BTreeMap<String, String>,
@@ -156,7 +155,6 @@ impl Admitted {
             source,
             login,
             password_variable: source_form.password_variable(),
-            allowed_paths: allowed.clone(),
             is_exact: exact,
             destination,
             variables,

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use highwater_connector::remedy::Action;
 use highwater_connector::{ConnectorError, Dialect, Retry, SinkContext, schema_topic};
-use highwater_database::{ReadOnlySession, SessionKeeper};
+use highwater_database::SessionKeeper;
 
 use super::changes::{CreatedEffect, CreatedObjects};
 use super::foreign::DefinitionConverter;

@@ -86,7 +86,7 @@ pub(crate) async fn run(
 }
 
 fn source(arguments: &CaptureArguments) -> Result<SourceRequest, CommandError> {
-    let mut source = SourceRequest {
+    let source = SourceRequest {
         url: arguments.database.clone(),
         tables: arguments.tables.clone(),
         exclude_tables: arguments.exclude_tables.clone(),
@@ -95,7 +95,6 @@ fn source(arguments: &CaptureArguments) -> Result<SourceRequest, CommandError> {
         name: arguments.name.clone(),
         settings: patched(&arguments.set, &[])?,
         allows_table_topics: arguments.print,
-        ..Default::default()
     };
     Ok(source)
 }

@@ -18,7 +18,7 @@ pub(crate) async fn run(
     arguments: &VerifyArguments,
     registry: &Registry,
 ) -> Result<(), CommandError> {
-    let mut options = VerifyOptions {
+    let options = VerifyOptions {
         tables: arguments.tables.clone(),
         connector: arguments.connector.clone(),
         sink_settings: patched(&arguments.sink_set, &[])?,
@@ -30,7 +30,6 @@ pub(crate) async fn run(
             table_format: arguments.table_format.clone(),
             ignored_columns: arguments.ignore_columns.clone(),
         }),
-        ..Default::default()
     };
     let terminal = Terminal::of(cli);
     let urls = [&*arguments.urls.source, &arguments.urls.target];

@@ -10,7 +10,7 @@ mod cascades;
 mod describe;
 mod direct;
 mod foreign_keys;
-mod known;
+pub(crate) mod known;
 mod listing;
 mod maps;
 mod plan;

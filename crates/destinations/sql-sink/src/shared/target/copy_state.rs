@@ -372,7 +372,10 @@ impl Target {
 
     /// Records that the read which ends the stop in `state` may remove all other rows of `table`.
     pub(crate) async fn note_consent(&mut self, table: &str, state: &CopyState) -> Result<()> {
-        let stop = state.stop.clone().map(|stop| TableStop { has_consent: true, ..stop });
+        let mut stop = state.stop.clone();
+        if let Some(stop) = &mut stop {
+            stop.has_consent = true;
+        }
         self.replace_state(table, state, &CopyState { stop, ..state.clone() }).await
     }
 

@@ -75,7 +75,6 @@ fn summary(moved: &Move) -> LastMove {
         at_ms: moved.at_ms,
         is_automatic: moved.is_automatic,
         is_reset: moved.changes.iter().all(|change| change.after.is_none()),
-        ..Default::default()
     }
 }
 
