@@ -273,8 +273,48 @@ pub(super) fn matches_with_value(engine: Engine, sql: &str, column: &str) -> boo
 
 /// Returns true if `sql` matches `column` with a constant or a variable that `is_hidden`.
 ///
-/// The value can follow the column, precede it, or be another argument of the same call.
+/// Dollar quotes can enclose code, such as a routine's body, or a constant. So each such text is
+/// searched as code, and the SQL around it is searched with that text as a constant.
 pub(super) fn matches_with(
+    engine: Engine,
+    sql: &str,
+    column: &str,
+    is_hidden: &dyn Fn(&str) -> bool,
+) -> bool {
+    if matches_in_code(engine, sql, column, is_hidden) {
+        return true;
+    }
+
+    let mut unsearched = vec![sql];
+    while let Some(code) = unsearched.pop() {
+        let (plain, enclosed) = with_plain_quotes(engine, code);
+        if !enclosed.is_empty() && matches_in_code(engine, &plain, column, is_hidden) {
+            return true;
+        }
+        unsearched.extend(enclosed);
+    }
+    false
+}
+
+/// Rewrites the texts in dollar quotes as ordinary strings. Also returns those texts.
+fn with_plain_quotes(engine: Engine, sql: &str) -> (String, Vec<&str>) {
+    let mut plain = String::new();
+    let mut enclosed = Vec::new();
+    for token in sql::tokens(sql, syntax_of(engine)) {
+        if token.kind == TokenKind::String && token.text.starts_with('$') {
+            plain.extend(["'", &token.content.replace('\'', "''"), "'"]);
+            enclosed.push(token.content);
+        } else {
+            plain.push_str(token.text);
+        }
+    }
+    (plain, enclosed)
+}
+
+/// Does the search of [`matches_with`], and reads all dollar quotes as code.
+///
+/// The value can follow the column, precede it, or be another argument of the same call.
+fn matches_in_code(
     engine: Engine,
     sql: &str,
     column: &str,
@@ -644,6 +684,19 @@ mod tests {
             (Engine::MySql, "WHERE email = /*!50000 'a@b' */"),
         ] {
             assert!(matches_with_value(engine, sql, "email"), "{sql}");
+        }
+    }
+
+    #[test]
+    fn a_constant_in_dollar_quotes_is_a_value() {
+        for (sql, expected) in [
+            ("AS $f$ BEGIN IF NEW.email = $q$a@b$q$ THEN END IF; END $f$", true),
+            ("AS $f$ SELECT 1 WHERE $$o'a@b$$ = email $f$", true),
+            ("AS $f$ EXECUTE $x$ SELECT replace(email, $$a@b$$, '') $x$ $f$", true),
+            ("AS $f$ SELECT email, $$a@b$$ WHERE email = login $f$", false),
+            ("AS $f$ SELECT 1 WHERE email <> $$$$ $f$", false),
+        ] {
+            assert_eq!(matches_with_value(Engine::Postgres, sql, "email"), expected, "{sql}");
         }
     }
 
