@@ -14,7 +14,7 @@ class Graph(unittest.TestCase):
 
     def test_an_arrow_up_is_found(self):
         (found,) = house.graph({"storage": ({"broker"}, set())})
-        self.assertIn("crate log uses broker", found)
+        self.assertIn("crate storage uses broker", found)
 
     def test_an_arrow_aside_is_found_in_tests_too(self):
         (found,) = house.graph({"streams": (set(), {"worker"})})

@@ -268,9 +268,7 @@ mod tests {
     #[test]
     fn a_name_must_apply_to_everything_that_it_seems_to_name() {
         let table = |container: Option<&str>, name: &str| {
-            let column = |name: &str| {
-                Column { name: name.to_owned(), ..Default::default() }
-            };
+            let column = |name: &str| Column { name: name.to_owned(), ..Default::default() };
             let mut table = Table {
                 name: TableName::new(container.map(str::to_owned), "HR", name),
                 ..Default::default()

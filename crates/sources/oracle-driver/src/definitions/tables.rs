@@ -106,17 +106,15 @@ pub(crate) fn read(
         // Invisible columns have no position, and sort last by name.
         columns.sort_by_key(|own| (own.position.is_none(), own.position, own.layout.name.clone()));
         let own = table_name(&name);
-        let column = |CatalogColumn { layout, is_virtual, .. }: CatalogColumn| {
-            Column {
-                declared: layout.declared_type(),
-                is_nullable: layout.is_nullable,
-                delivery: match settings.tables.columns.delivery(&own, &layout.name) {
-                    Delivery::Values | Delivery::Masked if is_virtual => Delivery::Uncaptured,
-                    delivery => delivery,
-                },
-                name: layout.name,
-                ..Default::default()
-            }
+        let column = |CatalogColumn { layout, is_virtual, .. }: CatalogColumn| Column {
+            declared: layout.declared_type(),
+            is_nullable: layout.is_nullable,
+            delivery: match settings.tables.columns.delivery(&own, &layout.name) {
+                Delivery::Values | Delivery::Masked if is_virtual => Delivery::Uncaptured,
+                delivery => delivery,
+            },
+            name: layout.name,
+            ..Default::default()
         };
         Table {
             columns: columns.into_iter().map(column).collect(),

@@ -171,15 +171,13 @@ impl Comparison {
 impl RowReader for Comparison {
     async fn tables(&mut self) -> Result<Vec<ReadTable>, ReadError> {
         let names = catalog::selected(&self.client, &self.settings).await;
-        let listed = |name: String| {
-            ReadTable {
-                name: qualified(&name).to_string(),
-                dialect: Some(Dialect::Postgres),
-                database: Some(self.settings.instance.clone()),
-                schema: Some(SCHEMA.to_owned()),
-                table: name,
-                ..Default::default()
-            }
+        let listed = |name: String| ReadTable {
+            name: qualified(&name).to_string(),
+            dialect: Some(Dialect::Postgres),
+            database: Some(self.settings.instance.clone()),
+            schema: Some(SCHEMA.to_owned()),
+            table: name,
+            ..Default::default()
         };
         Ok(names.map_err(|error| read_error(&error))?.into_iter().map(listed).collect())
     }
