@@ -116,7 +116,7 @@ class SameBehaviour(CutoverTest):
         flags = "--tables buyers,orders --sink-set schema.evolution=basic"
         source, target = self.copied("postgres", flags, notes + more)
         sql = statements(self.command("cutover", source, target, "--check", 3))
-        self.assertIn("VIEW public.totals", sql)
+        self.assertIn("SET DEFAULT 'new'", sql)
         target.run(sql)
 
     def test_a_cutover_that_stopped_the_sink_of_a_lower_level_sets_the_sequences(self) -> None:
