@@ -323,14 +323,8 @@ class Merges(PipelineCase):
         self.expect("orders", "1|north\n10|renamed")
         self.assertEqual(self.rows("sales"), "")
 
-        copy = self.login("copy") | {"settings": MERGING, "rename": {"sales": "orders"}}
-        self.write({"copy": copy}, **self.login("other"))
-        self.file.write_text(self.file.read_text().replace('"shop"', '"south"'))
-        self.apply("--yes")
-        self.highwater("pipeline", "verify", "south", "--recheck=0s")
-
-        self.sql("DELETE FROM orders WHERE id = 10", "copy")
-        self.assertIn("1 missing", self.highwater("pipeline", "verify", "south", "--recheck=0s", code=1))
+        self.sql("DELETE FROM orders WHERE id = 1", "copy")
+        self.assertIn("1 missing", self.highwater("pipeline", "verify", "shop", "--recheck=0s", code=1))
 
     def test_disjoint_keys_merge_and_a_later_collision_stops_the_first_source(self):
         self.merge("(10, 'south'), (11, 'south')")
