@@ -248,8 +248,10 @@ impl CutoverRun<'_> {
             return Ok(String::new());
         };
         let constraints = self.rehearsal_target()?.constraints().await?;
-        let mut parts =
-            json!([generation, pipeline.source.config, pipeline.sink.config, constraints]);
+        // The audit's settings do not change what the sink writes.
+        let mut sink = pipeline.sink.config.as_object().cloned().unwrap_or_default();
+        sink.retain(|key, _| !key.starts_with("audit."));
+        let mut parts = json!([generation, pipeline.source.config, sink, constraints]);
         parts.sort_all_objects();
         Ok(hex(digest(&SHA256, parts.to_string().as_bytes()).as_ref()))
     }
