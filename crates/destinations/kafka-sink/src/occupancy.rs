@@ -114,15 +114,12 @@ pub(crate) async fn reject_highwaters(
     Ok(())
 }
 
-/// Fails if a table would get one of Highwater's own topics.
-pub(crate) async fn reject_highwaters_for_table(
+/// Returns the error for a table that would get one of Highwater's own topics.
+pub(crate) async fn refusal_of_highwaters(
     cluster: &TargetCluster,
     topic: &str,
-) -> Result<()> {
-    if is_highwaters(cluster, topic).await? {
-        return Err(belongs_to_highwater(topic, RENAME_TABLE));
-    }
-    Ok(())
+) -> Result<Option<ConnectorError>> {
+    Ok(is_highwaters(cluster, topic).await?.then(|| belongs_to_highwater(topic, RENAME_TABLE)))
 }
 
 fn belongs_to_highwater(topic: &str, remedy: &str) -> ConnectorError {
@@ -139,8 +136,8 @@ pub(crate) async fn refusal(
     consent: TopicConsent,
     proof: SignatureProof,
 ) -> Result<Option<ConnectorError>> {
-    if is_highwaters(cluster, topic).await? {
-        return Ok(Some(belongs_to_highwater(topic, RENAME_TABLE)));
+    if let Some(refusal) = refusal_of_highwaters(cluster, topic).await? {
+        return Ok(Some(refusal));
     }
     let Some(remote) = remote.filter(|it| it.is_compacted) else { return Ok(None) };
     let occupant = find_occupant(cluster, authors, remote, proof).await?;

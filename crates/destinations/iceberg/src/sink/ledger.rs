@@ -113,8 +113,10 @@ impl Ledger {
             _ => {}
         }
         self.topic = self.topic.take().filter(|_| offset.is_some());
-        // A later start must still notice a recreated topic, or tables would skip its records.
-        moved.topic_id = self.topic_id.take().filter(|_| offset >= self.next_offset);
+        // A later start must still notice a recreated topic, or tables would skip its records. The removal
+        // of a destination deletes its offset, and the id then shows which source the tables belong to.
+        let keeps_id = offset.is_none() || offset >= self.next_offset;
+        moved.topic_id = self.topic_id.take().filter(|_| keeps_id);
         self.set_applied(&moved);
     }
 

@@ -12,9 +12,7 @@ use crate::cluster::{
     MAX_MESSAGE_BYTES, RemoteTopic, TargetCluster, compaction_warning, max_record_bytes,
 };
 use crate::error::{Result, cluster_error, invalid_setting, unusable_topic};
-use crate::occupancy::{
-    self, SignatureProof, TopicConsent, reject_highwaters, reject_highwaters_for_table,
-};
+use crate::occupancy::{self, SignatureProof, TopicConsent, reject_highwaters};
 use crate::settings::debezium::SIDE_TOPIC_SETTINGS;
 use crate::settings::keys::{ADOPTED_TOPICS, STATE_TOPIC, TOPIC_CONFIG_PREFIX};
 use crate::settings::route::target_of;
@@ -68,7 +66,11 @@ impl<'a> ClusterCheck<'a> {
         if is_new {
             reject_highwaters(&self.cluster, &state_topic.name, STATE_TOPIC).await?;
             for name in &topics {
-                reject_highwaters_for_table(&self.cluster, target_of(name)).await?;
+                if let Some(error) =
+                    occupancy::refusal_of_highwaters(&self.cluster, target_of(name)).await?
+                {
+                    return Err(error);
+                }
             }
         }
 

@@ -125,7 +125,11 @@ impl KafkaStore {
         }
 
         notes.transaction = None;
-        let applied = state.applied().moved_to(offset);
+        let mut applied = state.applied().moved_to(offset);
+        // The removal of a destination deletes its offset. The id then shows which source the topics belong to.
+        if offset.is_none() {
+            applied.topic_id = state.applied().topic_id;
+        }
         let mut topics = TopicSet::new(&self.settings, cluster, state.topics);
         topics.note(None, &CopyEvent::PositionChanged);
         if skips_records {

@@ -149,7 +149,9 @@ impl TopicSet {
         let is_read = !self.settings.is_log() && !self.states.contains_key(&topic.name);
         let rights = if is_read { TopicRights::ReadAndWrite } else { TopicRights::Write };
         if let Some(refusal) = self.cluster.refusal(&topic, rights).await? {
-            return Ok(Some(refusal));
+            // A server denies the right to its own topics, for which a grant is the wrong remedy.
+            let own = occupancy::refusal_of_highwaters(&self.cluster, &topic.name).await?;
+            return Ok(own.or(Some(refusal)));
         }
 
         let remote = self.cluster.describe(&topic.name).await?;
