@@ -17,8 +17,8 @@ pub const COLLECTION_REMEDY: &str = "put the key into the path, as in http.delet
 pub(crate) struct DeleteTarget {
     pub(crate) url: Option<Url>,
     pub(crate) path: Option<PathTemplate>,
-    /// The path for deletes with `{key}` appended, which a remedy proposes.
-    pub(crate) path_with_key: String,
+    /// The text of the path that deletes use, which may be that of writes.
+    used_path: String,
 }
 
 impl DeleteTarget {
@@ -32,10 +32,20 @@ impl DeleteTarget {
         let path = config.given(DELETE_PATH).map(PathTemplate::parse).transpose();
         let used_path = config.given(DELETE_PATH).or(config.given(PATH)).unwrap_or_default();
         Ok(Self {
-            path_with_key: format!("{}/{{key}}", used_path.trim_end_matches('/')),
+            used_path: used_path.trim_end_matches('/').to_owned(),
             url: url.map_err(|why| Problem::new(DELETE_URL, why))?,
             path: path.map_err(|why| Problem::new(DELETE_PATH, why))?,
         })
+    }
+
+    /// Returns the path for deletes with the `key_columns` that it lacks, which a remedy proposes.
+    pub(crate) fn path_with_key(&self, key_columns: &[&str]) -> String {
+        let path = &self.used_path;
+        let Some(template) = PathTemplate::parse(path).ok().filter(PathTemplate::uses_key) else {
+            return format!("{path}/{{key}}");
+        };
+        let missing = key_columns.iter().filter(|column| !template.uses_column(column));
+        missing.fold(path.clone(), |path, column| format!("{path}/{{key.{column}}}"))
     }
 
     /// Returns the name of a setting that gives deletes their own URL, if one is set.
@@ -143,6 +153,19 @@ mod tests {
             assert_eq!(stops(settings, json!({"op": "d"})).await, expected, "{settings:?}");
             assert_eq!(stops(settings, key_change).await, expected, "{settings:?}");
             assert!(!stops(settings, json!({"op": "c", "after": {"a": 1, "b": 3}})).await);
+        }
+    }
+
+    #[test]
+    fn the_proposed_path_has_each_key_column_once() {
+        for (path, expected) in [
+            ("", "/{key}"),
+            ("/{table}", "/{table}/{key}"),
+            ("/{key.a}", "/{key.a}/{key.b}"),
+            ("/{key.b}/rows", "/{key.b}/rows/{key.a}"),
+        ] {
+            let target = DeleteTarget { url: None, path: None, used_path: path.to_owned() };
+            assert_eq!(target.path_with_key(&["a", "b"]), expected);
         }
     }
 

@@ -119,7 +119,11 @@ pub(crate) fn updates_rewritten() -> CodedWarning {
 
 /// Returns the error that stops a task before a DELETE whose URL lacks a part of the row's key.
 /// `subject` names the record or the document.
-pub(crate) fn deletes_collection(settings: &Settings, subject: &str) -> ConnectorError {
+pub(crate) fn deletes_collection(
+    settings: &Settings,
+    subject: &str,
+    key_columns: &[&str],
+) -> ConnectorError {
     let what = format!(
         "{subject} needs a DELETE of a URL at {} that lacks the row's whole key, which can delete a whole \
          collection",
@@ -128,7 +132,7 @@ pub(crate) fn deletes_collection(settings: &Settings, subject: &str) -> Connecto
     let remedy = format!(
         "put the key into the path: {with_key}; or, if the receiver finds the row in the body, allow \
          the request: {allow}",
-        with_key = Action::set(DELETE_PATH, &settings.deletes.path_with_key),
+        with_key = Action::set(DELETE_PATH, &settings.deletes.path_with_key(key_columns)),
         allow = Action::set(DELETE_METHOD, "DELETE")
     );
     ConnectorError::stop("WEBHOOK_DELETES_COLLECTION", ErrorKind::Configuration, what, remedy)

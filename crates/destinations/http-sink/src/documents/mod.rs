@@ -122,7 +122,9 @@ impl DocumentSender {
             match self.message(table, index, write) {
                 Ok(message) if message.route.deletes_collection => {
                     let subject = format!("a document of {table}");
-                    return Err(error::deletes_collection(&self.engine.client.settings, &subject));
+                    let columns: Vec<_> = write.key.iter().map(|(name, _)| *name).collect();
+                    let settings = &self.engine.client.settings;
+                    return Err(error::deletes_collection(settings, &subject, &columns));
                 }
                 Ok(message) => messages.push(message),
                 Err(why) if write.document.is_some() => {

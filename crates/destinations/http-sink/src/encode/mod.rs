@@ -179,7 +179,14 @@ impl Encoder {
         // Only the final messages count, because an outbox drops the deletes of its table.
         if let Some(message) = messages.iter().find(|message| message.route.deletes_collection) {
             let subject = error::describe(&message.record);
-            return Err(EncodeError::Stop(error::deletes_collection(&self.settings, &subject)));
+            let key = key_image(message.record.key.as_deref());
+            let columns: Vec<_> =
+                key.iter().flat_map(|key| &key.0).map(|(name, _)| &**name).collect();
+            return Err(EncodeError::Stop(error::deletes_collection(
+                &self.settings,
+                &subject,
+                &columns,
+            )));
         }
         Ok(messages)
     }
