@@ -5,6 +5,8 @@
 # suite: part=iceberg/changes-long only=.Long.,.FromMySql. skip=despite_kills full
 # suite: part=iceberg/changes-readers only=.Polars.,.ClickHouse. full rotates
 
+import re
+
 from testing.e2e.iceberg.lake_test import LakeTest
 from testing.support import iceberg_readers as readers
 
@@ -67,6 +69,7 @@ class Long(LakeTest):
         self.cli(["connector", "delete", self.name, "--drop-slot"])
         self.cli(["topic", "delete", self.name, "--yes"])
         self.sql("DELETE FROM items WHERE id > 5; UPDATE items SET n = 1")
+        self.replicate("--sink-set", re.search(r"iceberg.replaced.cluster=\w+", self.replicate(code=3))[0])
         self.assert_mirrored()
 
     def test_a_repeated_snapshot_has_no_empty_moment(self):

@@ -98,6 +98,8 @@ class ForeignTopics(BusTest):
 
         self.deliver(topics="{table}", mode="events")
         self.sql("CREATE TABLE shop (id int PRIMARY KEY); INSERT INTO shop VALUES (1)")
+        published = "SELECT 1 FROM pg_publication_tables WHERE tablename = 'shop'"
+        wait_until("the table is published", lambda: self.sql(published))
         self.highwater("snapshot", "shop", "public.shop")
         self.sql("INSERT INTO shop VALUES (2); UPDATE orders SET note = 'later'")
         self.reports("topic shop has Highwater's own trail or state")
