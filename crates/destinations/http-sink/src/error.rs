@@ -132,7 +132,7 @@ pub(crate) fn deletes_collection(
     let remedy = format!(
         "put the key into the path: {with_key}; or, if the receiver finds the row in the body, allow \
          the request: {allow}",
-        with_key = Action::set(DELETE_PATH, &settings.deletes.path_with_key(key_columns)),
+        with_key = Action::set(DELETE_PATH, settings.deletes.path_with_key(key_columns)),
         allow = Action::set(DELETE_METHOD, "DELETE")
     );
     ConnectorError::stop("WEBHOOK_DELETES_COLLECTION", ErrorKind::Configuration, what, remedy)
