@@ -156,7 +156,7 @@ async fn slot_retaining_too_much_wal_warns_and_is_then_reported_lost() {
 
     rig.sql("alter system set max_slot_wal_keep_size = '16MB'").await;
     rig.sql("select pg_reload_conf()").await;
-    rig.until("the bound", |rig| rig.held().is_some_and(|hold| hold.says.contains("16.7 MB")))
+    rig.until("the bound", |rig| rig.held().is_some_and(|hold| hold.says.contains("16.8 MB")))
         .await;
     let status =
         format!("select wal_status from pg_replication_slots where slot_name='{}'", rig.slot());
