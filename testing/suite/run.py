@@ -124,6 +124,10 @@ def main(command: str) -> int:
     if os.environ.get("HIGHWATER_BUILT") and (not names or any(part.target for part in selected)):
         raise ValueError("HIGHWATER_BUILT works only with PARTS that names Python tests; unset it to test this code")
 
+    # Costly Rust properties then run a quarter of their cases; see `highwater_testkit::sample`.
+    if not is_full and all(part.tier is not Tier.FULL for part in selected):
+        os.environ.setdefault("HW_SAMPLE", "1")
+
     if is_full and is_whole_tier:
         postponed = selection.for_other_seeds(selected, int(progress.seed), int(progress.scale))
         selected = [part for part in selected if part not in postponed]

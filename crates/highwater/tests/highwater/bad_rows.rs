@@ -100,6 +100,7 @@ impl Pipeline {
 }
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn each_bad_row_is_skipped_by_its_own_command() {
     let (database, client) = PostgresServer::shared().database().await;
     let insert = |first: &str, bad: [&str; 2], last: &str| {
@@ -154,6 +155,7 @@ async fn a_row_that_a_transform_rejects_leaves_a_gap() {
 }
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn an_unreadable_value_in_a_table_without_a_key_is_skipped() {
     let (database, client) = PostgresServer::shared().database().await;
     let table = "CREATE TABLE t (id text, pay numeric(9, 2)); ALTER TABLE t REPLICA IDENTITY FULL;

@@ -102,6 +102,7 @@ async fn a_second_run_resumes_after_a_kill() {
 }
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn a_second_run_stores_a_changed_password() {
     let (name, client) = PostgresServer::shared().database().await;
     let role = format!("CREATE ROLE {name} SUPERUSER LOGIN PASSWORD 'one'; {ORDERS}");
@@ -123,6 +124,7 @@ async fn a_second_run_stores_a_changed_password() {
 }
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn the_advice_after_a_wrong_password_works() {
     let (name, client) = PostgresServer::shared().database().await;
     client.batch_execute(ORDERS).await.unwrap();
@@ -168,6 +170,7 @@ async fn the_advice_after_a_wrong_password_works() {
 }
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn only_patterns_that_match_nothing_are_findings() {
     let dir = tempfile::tempdir().unwrap();
     let (server, name) = pipeline(&dir).await;

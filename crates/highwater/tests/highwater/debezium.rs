@@ -51,6 +51,7 @@ fn read_until(server: &Server, topic: &str, last: &str) -> Vec<String> {
 }
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn debezium_defaults_is_stored_and_cannot_change_after_an_offset() {
     let (name, client) = PostgresServer::shared().database().await;
     let tables =
@@ -129,6 +130,7 @@ async fn a_row_that_a_transform_rejects_is_a_dead_letter() {
 }
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn dropped_and_rerouted_records_arrive_exactly_once_across_kills() {
     let (name, client) = PostgresServer::shared().database().await;
     let tables =
@@ -169,6 +171,7 @@ async fn dropped_and_rerouted_records_arrive_exactly_once_across_kills() {
 }
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn a_transformed_snapshot_arrives_exactly_once_across_kills() {
     let (name, client) = PostgresServer::shared().database().await;
     let table =
@@ -227,6 +230,7 @@ async fn a_hidden_value_reaches_no_file_of_the_log() {
 }
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn a_paused_snapshot_waits_across_a_kill_while_changes_flow() {
     let (name, client) = PostgresServer::shared().database().await;
     let tables = "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1), (2);

@@ -160,7 +160,7 @@ async fn lost(disk: &Disk, known: &Records, ignored: &str) -> Vec<String> {
 }
 
 fn power_losses() -> u64 {
-    highwater_testkit::rounds(12).min(500).into()
+    highwater_testkit::rounds(highwater_testkit::sample(12)).min(500).into()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

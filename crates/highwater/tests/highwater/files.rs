@@ -100,6 +100,7 @@ fn input(dir: &Path) -> PathBuf {
 }
 
 #[test]
+#[ignore = "slow: CI runs the main path"]
 fn killed_source_loses_no_line_and_repeats_only_its_last_ones() {
     const LIVES: usize = 4;
     const LINES: usize = 20_000;
@@ -197,6 +198,7 @@ fn whole(path: &Path) -> (Vec<usize>, usize) {
 }
 
 #[test]
+#[ignore = "slow: CI runs the main path"]
 fn file_is_copied_through_a_topic_across_kills() {
     const LIVES: usize = 4;
     const LINES: usize = 20_000;

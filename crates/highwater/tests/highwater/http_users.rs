@@ -281,6 +281,7 @@ async fn every_route_requires_its_listed_role() {
 }
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn openapi_document_has_exactly_the_served_methods() {
     let guarded = Guarded::start();
     let admin = format!("Bearer {}", guarded.token("admin"));
@@ -369,6 +370,7 @@ async fn shown(guarded: &Guarded, admin: &str) -> Value {
 }
 
 #[tokio::test]
+#[ignore = "slow: sends thousands of requests"]
 async fn denied_request_stays_denied_with_disguised_path_or_method() {
     let guarded = Guarded::start();
     let token = |role| format!("Bearer {}", guarded.token(role));

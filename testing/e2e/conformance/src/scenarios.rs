@@ -263,7 +263,10 @@ pub fn any_history_with_a_snapshot_on_table_topics<D: Database>() {
 fn any_history<D: Database>(routing: Routing, snapshot: bool) {
     let options = Options { routing, snapshot, ..Options::default() };
     // Every attempt to shrink a failing history needs a new database.
-    let config = Config { max_shrink_iters: 30, ..highwater_testkit::config(HISTORIES) };
+    let config = Config {
+        max_shrink_iters: 30,
+        ..highwater_testkit::config(highwater_testkit::sample(HISTORIES))
+    };
     let result = TestRunner::new(config).run(&history::histories(), |steps| {
         let result = block_on(history::run::<D>(options, &steps));
         result.map_err(|violation| TestCaseError::fail(violation.to_string()))

@@ -32,7 +32,7 @@ use highwater_workspace_hack as _;
 pub use isolation::in_own_process;
 pub use kafka::KafkaNode;
 pub use postgres::PostgresServer;
-pub use random::{cases, config, number, rounds, seed};
+pub use random::{cases, config, number, rounds, sample, seed};
 pub use redis::RedisServer;
 pub use search::SearchServer;
 pub use skip::skip;

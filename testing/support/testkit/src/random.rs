@@ -28,6 +28,11 @@ pub fn rounds(usual: u32) -> u32 {
     number("HW_CASES").unwrap_or(usual)
 }
 
+/// Returns `all` cases of a costly test, or a quarter of them if `HW_SAMPLE` is set, as it is before the full tier.
+pub fn sample(all: u32) -> u32 {
+    if number::<u32>("HW_SAMPLE").is_some_and(|value| value != 0) { all.div_ceil(4) } else { all }
+}
+
 /// Returns the proptest configuration for a property with `usual` cases.
 pub fn config(usual: u32) -> Config {
     let (cases, defaults) = (cases(usual), Config::default());

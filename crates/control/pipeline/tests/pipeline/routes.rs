@@ -270,7 +270,7 @@ async fn compare_routes(commands: &[Command], earlier: &[(File, usize)], last: &
 }
 
 proptest! {
-    #![proptest_config(highwater_testkit::config(64))]
+    #![proptest_config(highwater_testkit::config(highwater_testkit::sample(64)))]
 
     #[test]
     fn every_route_to_a_file_ends_with_the_same_parts(

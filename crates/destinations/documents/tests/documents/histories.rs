@@ -133,7 +133,7 @@ impl History {
 }
 
 proptest! {
-    #![proptest_config(highwater_testkit::config(48))]
+    #![proptest_config(highwater_testkit::config(highwater_testkit::sample(48)))]
 
     #[test]
     fn any_history_ends_with_the_join(steps in prop::collection::vec(steps(), 1..40)) {

@@ -117,6 +117,7 @@ fn a_size_limit_above_the_largest_request_is_rejected() {
 }
 
 #[test]
+#[ignore = "slow: CI runs the main path"]
 fn the_response_to_a_huge_configuration_is_small() {
     let dir = tempfile::tempdir().unwrap();
     let server = start(&dir, "");

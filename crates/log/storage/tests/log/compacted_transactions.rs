@@ -280,7 +280,7 @@ fn without(bench: Bench, ending: Option<&str>) -> Bench {
 }
 
 proptest! {
-    #![proptest_config(highwater_testkit::config(200))]
+    #![proptest_config(highwater_testkit::config(highwater_testkit::sample(200)))]
 
     /// A `read_committed` reader that starts from the beginning reaches the same state as without
     /// compaction. It sees only records that were written and committed.

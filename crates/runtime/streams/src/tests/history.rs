@@ -242,7 +242,7 @@ fn run(future: impl Future<Output = ()>) {
 }
 
 proptest! {
-    #![proptest_config(highwater_testkit::config(250))]
+    #![proptest_config(highwater_testkit::config(highwater_testkit::sample(250)))]
 
     #[test]
     fn each_generation_is_seen_once_and_in_order(

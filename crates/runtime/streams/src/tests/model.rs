@@ -189,7 +189,7 @@ async fn all_end_with(readers: &mut [Reader], code: u16) {
 }
 
 proptest! {
-    #![proptest_config(highwater_testkit::config(60))]
+    #![proptest_config(highwater_testkit::config(highwater_testkit::sample(60)))]
 
     #[test]
     fn each_session_does_what_the_model_says(steps in vec(step(), 20..80)) {

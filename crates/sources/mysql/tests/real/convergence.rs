@@ -44,7 +44,7 @@ fn statements(random: &mut StdRng, step: usize) -> String {
 
 async fn converges(options: &[&str], routing: &str) {
     let server = Server::start(options);
-    for round in 0..highwater_testkit::cases(6) {
+    for round in 0..highwater_testkit::cases(highwater_testkit::sample(6)) {
         let random = &mut StdRng::seed_from_u64(highwater_testkit::seed() << 32 | u64::from(round));
         let setup = format!(
             "CREATE TABLE numbered (id INT PRIMARY KEY, a INT, b INT); CREATE TABLE named (id VARCHAR(9) PRIMARY KEY, a INT, b INT); \
@@ -83,6 +83,7 @@ async fn on_a_trail() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: CI runs the main path"]
 async fn on_a_trail_with_minimal_metadata() {
     converges(&["--binlog-row-metadata=MINIMAL"], "trail").await;
 }

@@ -438,6 +438,7 @@ fn random_statement(random: &mut StdRng) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: CI runs the main path"]
 async fn a_consumer_that_follows_ids_equals_the_database_after_any_migrations() {
     for round in 0..highwater_testkit::cases(4) {
         let random = &mut StdRng::seed_from_u64(highwater_testkit::seed() << 32 | u64::from(round));

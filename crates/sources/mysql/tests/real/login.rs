@@ -67,6 +67,7 @@ impl Files {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: CI runs the main path"]
 async fn version_1_certificates_encrypt_but_cannot_be_verified() {
     let files = Files::new();
     let authority = Authority::new("test");

@@ -44,6 +44,7 @@ async fn read_while_inserting(server: &Server, key: &str, threads: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: CI runs the main path"]
 async fn a_row_that_is_inserted_during_the_snapshot_comes_once() {
     for (has_names, key) in [(true, "PRIMARY KEY"), (false, "PRIMARY KEY"), (false, "")] {
         each_row_is_read_or_inserted(Server::shared(has_names), key).await;

@@ -118,6 +118,7 @@ fn frozen_server_blocks_neither_calls_nor_drop() {
 /// Checks that corrupting a byte of a server response never aborts the process. Some corruptions
 /// make the driver panic while it decodes a number.
 #[test]
+#[ignore = "slow: CI runs the main path"]
 fn no_damaged_byte_of_an_answer_ends_the_process() {
     highwater_testkit::in_own_process("no_damaged_byte_of_an_answer", damage_each_byte);
 }

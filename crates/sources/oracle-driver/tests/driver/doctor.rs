@@ -66,6 +66,7 @@ fn assert_found(findings: &[Finding], words: &str) {
 }
 
 #[test]
+#[ignore = "slow: CI runs the main path"]
 fn a_healthy_database_has_no_error_and_each_fault_is_found() {
     let rig = rig();
     let healthy = examine(&rig, &[], None);

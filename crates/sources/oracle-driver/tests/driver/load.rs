@@ -135,6 +135,7 @@ fn orders(session: &mut dyn Session, by_key: bool) -> Vec<TableRow> {
 }
 
 #[test]
+#[ignore = "slow: CI runs the main path"]
 fn ranges_are_read_in_parallel_on_as_many_sessions_as_the_database_allows() {
     let rig =
         Rig::of(SimulationSettings { pdbs: 0, first_rows: 200, ..SimulationSettings::seeded(2) });

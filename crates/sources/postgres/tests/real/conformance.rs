@@ -1,5 +1,7 @@
 //! Runs the conformance tests that all source connectors share against a real PostgreSQL server.
 
+// suite: part=conformance
+
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};

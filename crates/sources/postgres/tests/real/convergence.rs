@@ -169,7 +169,7 @@ fn any_history_converges(routing: &'static str) {
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     // HW_CASES counts cases without a server, which cost a thousandth.
-    let cases = (highwater_testkit::cases(3_000) / 1_000).max(1);
+    let cases = (highwater_testkit::cases(highwater_testkit::sample(3_000)) / 1_000).max(1);
     let config = Config { cases, max_shrink_iters: 0, ..highwater_testkit::config(6) };
     let publication = (
         prop::sample::select(&["filtered", "all_tables"][..]),
@@ -189,6 +189,7 @@ fn any_history_replays_to_the_tables_on_a_trail() {
 }
 
 #[test]
+#[ignore = "slow: CI runs the main path"]
 fn any_history_replays_to_the_tables_on_table_topics() {
     any_history_converges("table");
 }

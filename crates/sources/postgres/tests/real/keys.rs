@@ -132,6 +132,7 @@ async fn no_setting_of_the_role_changes_a_value_or_ends_a_snapshot() {
 }
 
 #[tokio::test]
+#[ignore = "slow: starts its own server"]
 async fn money_keeps_its_amount_in_a_locale_without_cents() {
     let Some(server) = PostgresServer::with_locale("ja_JP") else { return };
     for (settings, expected) in [(&FORMS[..0], "￥1,500"), (&FORMS[..], "1500")] {

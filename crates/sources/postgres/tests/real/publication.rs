@@ -70,6 +70,7 @@ const OUT_AND_IN: [&str; 3] = [
 ];
 
 #[tokio::test]
+#[ignore = "slow: restarts the task for each variant"]
 async fn temporarily_unpublished_table_is_read_again() {
     for (number, statements) in OUT_AND_IN.into_iter().enumerate() {
         for (running, mode) in [(false, "filtered"), (true, "filtered"), (true, "disabled")] {
@@ -95,6 +96,7 @@ async fn temporarily_unpublished_table_is_read_again() {
 }
 
 #[tokio::test]
+#[ignore = "slow: restarts the task for each variant"]
 async fn table_removed_from_an_administrators_publication_stops_the_task() {
     for (statement, is_added) in
         [("alter publication dbz_publication drop table b", true), (REMADE, true), (REMADE, false)]

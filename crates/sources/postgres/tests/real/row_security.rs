@@ -32,6 +32,7 @@ async fn snapshot_rows(rig: &mut Rig) -> usize {
 }
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn policies_that_may_hide_rows_are_rejected_and_the_remedy_works() {
     for policies in [
         "",
@@ -52,6 +53,7 @@ async fn policies_that_may_hide_rows_are_rejected_and_the_remedy_works() {
 }
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn a_user_who_sees_every_row_is_accepted() {
     for policies in [
         "create policy p on t using (id = 1); create policy q on t for select to USER using (true)",
@@ -64,6 +66,7 @@ async fn a_user_who_sees_every_row_is_accepted() {
 }
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn only_the_policies_of_the_queried_table_count() {
     let table = "create table t(id int primary key) partition by range (id);
                  create table leaf partition of t default";

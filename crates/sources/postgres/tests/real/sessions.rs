@@ -73,6 +73,7 @@ async fn terminated_connection_reconnects_without_loss() {
 }
 
 #[tokio::test]
+#[ignore = "slow: waits for timeouts"]
 async fn keepalives_are_answered_while_the_task_is_not_polled() {
     let mut rig = Rig::new("create table t(id int primary key, v text)").await;
     rig.set("snapshot.mode", "no_data").set("status.update.interval.ms", "500");

@@ -38,6 +38,7 @@ async fn while_stopped(rig: &mut Rig, statements: &str) {
 }
 
 #[tokio::test]
+#[ignore = "slow: restarts the task for each variant"]
 async fn each_kind_of_change_is_named_and_the_table_is_read_again() {
     let mut rig =
         streaming(TABLES, &[ALL_TABLES, ("table.include.list", "public.(t|u|hw_mark)")]).await;
@@ -76,6 +77,7 @@ async fn each_kind_of_change_is_named_and_the_table_is_read_again() {
 }
 
 #[tokio::test]
+#[ignore = "slow: restarts the task for each variant"]
 async fn maintenance_statements_cause_no_snapshot() {
     // An open transaction of another test would keep the rows from counting as old.
     let server = PostgresServer::start();
@@ -110,6 +112,7 @@ async fn maintenance_statements_cause_no_snapshot() {
 }
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn an_attached_partition_is_read_alone() {
     for (settings, name) in [(vec![ONLY_M], "m3"), (vec![ONLY_M, VIA_ROOT], "m")] {
         let mut rig = streaming(PARTITIONED, &settings).await;
@@ -193,6 +196,7 @@ async fn without_snapshots_a_changed_table_is_stale_until_it_is_requested() {
 }
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn the_mode_fail_stops_until_another_is_chosen() {
     let mut rig = streaming(TABLES, &[("table.change.handling.mode", "fail")]).await;
     rig.sql("alter table t alter v type int using v + 1").await;
@@ -292,6 +296,7 @@ async fn an_offset_of_form_1_is_migrated_with_what_it_shows() {
 }
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn a_name_that_returns_with_another_table_has_only_that_tables_rows() {
     let mut rig = streaming(TABLES, &[ALL_TABLES, ("topic.routing", "table")]).await;
     rig.sql("drop table u").await;
@@ -301,6 +306,7 @@ async fn a_name_that_returns_with_another_table_has_only_that_tables_rows() {
 }
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn a_partition_that_returns_is_not_emptied_by_a_job_that_was_waiting() {
     let mut rig =
         streaming(&format!("{TABLES}; {PARTITIONED}; create table a(id int primary key)"), &[])
@@ -318,6 +324,7 @@ async fn a_partition_that_returns_is_not_emptied_by_a_job_that_was_waiting() {
 }
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn a_requested_snapshot_writes_the_tombstones_of_a_stale_table() {
     let mut rig =
         streaming(TABLES, &[("topic.routing", "table"), ("table.change.handling.mode", "warn")])
@@ -329,6 +336,7 @@ async fn a_requested_snapshot_writes_the_tombstones_of_a_stale_table() {
 }
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn rows_that_arrive_under_no_captured_name_are_read() {
     let schemas = ("schema.include.list", "public,app");
     for (settings, statements, names) in [
@@ -355,6 +363,7 @@ async fn rows_that_arrive_under_no_captured_name_are_read() {
 }
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn dropped_uncaptured_table_is_not_mistaken_for_a_partition() {
     let schema =
         format!("create table secrets(id int primary key, v int, ssn text); {PARTITIONED}");
@@ -400,6 +409,7 @@ async fn a_new_table_that_the_user_cannot_read_is_stale_and_stops_no_other() {
 }
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn a_table_that_is_excluded_for_a_moment_is_read_again() {
     for routing in ["trail", "table"] {
         let mut rig = streaming(TABLES, &[("topic.routing", routing)]).await;

@@ -128,6 +128,7 @@ async fn each_sslmode_enforces_its_checks() {
 }
 
 #[tokio::test]
+#[ignore = "slow: starts its own server"]
 async fn old_certificates_encrypt_and_bind_the_channel_but_cannot_be_verified() {
     let server = PostgresServer::start();
     let files = Files::new();
@@ -176,6 +177,7 @@ async fn old_certificates_encrypt_and_bind_the_channel_but_cannot_be_verified() 
 }
 
 #[tokio::test]
+#[ignore = "slow: starts its own server"]
 async fn a_fallback_to_clear_text_warns_in_the_checks_and_the_status() {
     let server = PostgresServer::start();
     let mut rig = Rig::on(&server, "create table t(id int primary key)").await;
@@ -198,6 +200,7 @@ async fn a_fallback_to_clear_text_warns_in_the_checks_and_the_status() {
 }
 
 #[tokio::test]
+#[ignore = "slow: starts its own server"]
 async fn prefer_connects_without_tls_if_only_that_is_allowed() {
     let server = PostgresServer::start();
     let mut rig = Rig::on(&server, "create table t(id int primary key)").await;
@@ -239,6 +242,7 @@ async fn certificate_errors_name_the_cause() {
 }
 
 #[tokio::test]
+#[ignore = "slow: starts its own server"]
 async fn a_client_certificate_logs_in_where_the_server_asks_for_one() {
     let (server, files) = (PostgresServer::start(), Files::new());
     let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));

@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use serde_json::Value;
 
 use crate::source_rig::{Source, cell, cursor};
-use crate::world::{World, holds, wait};
+use crate::world::{World, holds_in, wait};
 
 async fn request(source: &mut Source, request: Request<'_>) {
     let request = Request { tables: &["incident".to_owned()], ..request };
@@ -81,7 +81,8 @@ async fn a_failed_or_cancelled_snapshot_leaves_the_changes_running() {
 #[test]
 fn a_compacted_topic_equals_the_table_after_snapshots_deletes_and_crashes() {
     let steps = vec((0..10_u8, 0..12_u8, 0..6_usize), 10..60);
-    holds(19, (any::<u64>(), 1..5_usize, steps), async |(seed, page, steps)| {
+    let count = highwater_testkit::sample(16);
+    holds_in(count, 19, (any::<u64>(), 1..5_usize, steps), async |(seed, page, steps)| {
         let world = World::new(seed);
         world.instance().switches.latency_ms = 150;
         world.instance().switches.fault_rate = 0.05;

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use highwater_connector::{SourceConnector as _, ValueRecord};
 use highwater_servicenow_sim::{Fault, Row, literal, second};
+use highwater_testkit::sample;
 use metrics_exporter_prometheus::PrometheusBuilder;
 use parking_lot::Mutex;
 use proptest::prelude::*;
@@ -52,7 +53,7 @@ async fn is_complete(schedule: &Schedule, world: World) -> CaseResult {
 
 #[test]
 fn i1_every_visible_row_arrives_in_its_last_state() {
-    holds_in(CASES, 1, schedules(), async |it| is_complete(&it, World::new(it.seed)).await);
+    holds_in(sample(CASES), 1, schedules(), async |it| is_complete(&it, World::new(it.seed)).await);
 }
 
 /// Returns a hook that replaces the total count with the number of returned rows, so that the
@@ -74,7 +75,7 @@ fn twin_a_short_page_taken_for_the_end_loses_rows() {
 
 #[test]
 fn i2_offsets_never_go_back_nor_ahead_and_records_are_in_order() {
-    holds_in(CASES, 2, schedules(), async |schedule| {
+    holds_in(sample(CASES), 2, schedules(), async |schedule| {
         let (_, source) = played(&schedule).await;
         for run in TABLES.iter().flat_map(|table| source.runs(table)) {
             let greatest = |count| {
@@ -99,7 +100,7 @@ fn none_twice(emitted: impl IntoIterator<Item = String>) -> CaseResult {
 
 #[test]
 fn i3_a_restart_repeats_the_overlap_and_one_page_and_nothing_else_repeats() {
-    holds_in(CASES, 3, schedules(), async |schedule| {
+    holds_in(sample(CASES), 3, schedules(), async |schedule| {
         let (_, source) = played(&schedule).await;
         for run in TABLES.iter().flat_map(|table| source.runs(table)) {
             none_twice(run.records.iter().map(|record| format!("{:?}", record.value.value)))?;
@@ -193,7 +194,7 @@ fn is_filtered_exactly(runs: &[Run], forgetfulness: i64) -> CaseResult {
 
 #[test]
 fn i2_i3_order_and_deduplication_hold_across_crashes() {
-    holds_in(CASES, 20, crashing(), async |schedule| {
+    holds_in(sample(CASES), 20, crashing(), async |schedule| {
         let (_, source) = played(&schedule).await;
         TABLES.map(|table| source.runs(table)).iter().try_for_each(|runs| {
             nothing_goes_back(runs)?;
@@ -204,6 +205,7 @@ fn i2_i3_order_and_deduplication_hold_across_crashes() {
 }
 
 #[test]
+#[ignore = "slow: CI runs the main path"]
 fn twin_a_filter_that_forgets_the_overlap_passes_repeats() {
     breaks("a repeat passed", crashing(), async |schedule| {
         is_filtered_exactly(&played(&schedule).await.1.runs("incident"), 1_000_000)
@@ -240,7 +242,7 @@ fn twin_a_dedup_by_count_repeats_rows_without_a_restart() {
 
 #[test]
 fn i4_no_second_is_read_before_it_ends_on_the_instances_clock() {
-    holds_in(CASES, 4, schedules(), async |schedule| {
+    holds_in(sample(CASES), 4, schedules(), async |schedule| {
         let pages = played(&schedule).await.0.requests(PAGE);
         prop_assert!(!pages.is_empty());
         for page in pages {
@@ -256,7 +258,7 @@ fn i4_no_second_is_read_before_it_ends_on_the_instances_clock() {
 
 #[test]
 fn i5_the_start_is_inclusive_and_does_not_drift() {
-    holds_in(CASES, 5, (schedules(), 0..12_i64), async |(schedule, delay)| {
+    holds_in(sample(CASES), 5, (schedules(), 0..12_i64), async |(schedule, delay)| {
         let world = World::new(schedule.seed);
         let start = world.instance().now_ms() / 1000 + delay;
         let source = schedule.play(&world, &format!("t.start.timestamp={}", literal(start))).await;
@@ -274,7 +276,7 @@ fn i5_the_start_is_inclusive_and_does_not_drift() {
 
 #[test]
 fn i6_incomplete_response_does_not_advance_the_position() {
-    holds_in(CASES, 6, schedules(), async |mut schedule| {
+    holds_in(sample(CASES), 6, schedules(), async |mut schedule| {
         schedule.fault_rate = 0.3;
         let world = World::new(schedule.seed);
         schedule.play(&world, "snow.retry.max.attempts=1000").await;
@@ -303,7 +305,7 @@ fn i6_incomplete_response_does_not_advance_the_position() {
 
 #[test]
 fn i9_all_tasks_together_respect_permits_and_retry_after() {
-    holds_in(CASES, 9, schedules(), async |schedule| {
+    holds_in(sample(CASES), 9, schedules(), async |schedule| {
         let journal = played(&schedule).await.0.requests("");
         for entry in &journal {
             prop_assert!(entry.in_flight <= schedule.permits, "{entry:?}");

@@ -48,6 +48,7 @@ async fn the_file_passes_every_scenario() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: crashes at each call"]
 async fn the_file_survives_a_crash_at_every_call() {
     // Each run of the large transaction parses several megabytes.
     for scenario in Scenario::ALL

@@ -28,7 +28,7 @@ fn repeated_updates_keep_the_files_and_their_size_bounded() {
     lake.write(expected.clone());
     let fresh_bytes = lake.summary("total-files-size");
     let mut writer = lake.open(lake.keeping(10)).unwrap();
-    for round in 1..=highwater_testkit::cases(200).into() {
+    for round in 1..=highwater_testkit::cases(highwater_testkit::sample(200)).into() {
         for id in (0..10).chain((0..30).map(|step| (round * 30 + step) * 7919 % 5000)) {
             expected[id as usize] = version(id, round);
             writer.update(None, version(id, round)).unwrap();

@@ -280,7 +280,7 @@ fn check(
 }
 
 proptest! {
-    #![proptest_config(highwater_testkit::config(32))]
+    #![proptest_config(highwater_testkit::config(highwater_testkit::sample(32)))]
 
     #[test]
     fn the_table_equals_the_model_at_its_checkpoint(

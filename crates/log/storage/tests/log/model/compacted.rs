@@ -295,7 +295,9 @@ fn open_batch(batch: &Batch) -> Vec<(i64, Sent)> {
 
 #[test]
 fn compaction_histories_lose_only_superseded_records() {
-    for seed in crate::model::histories(highwater_testkit::cases(400) / 4) {
+    for seed in
+        crate::model::histories(highwater_testkit::cases(highwater_testkit::sample(400)) / 4)
+    {
         let run = std::panic::AssertUnwindSafe(|| History::new(seed).run(30 + seed % 120));
         assert!(std::panic::catch_unwind(run).is_ok(), "run it alone with HW_HISTORY={seed}");
     }

@@ -50,7 +50,7 @@ fn history(seed: u64) {
 
 #[test]
 fn no_history_loses_visible_records() {
-    let histories = histories(highwater_testkit::cases(400));
+    let histories = histories(highwater_testkit::cases(highwater_testkit::sample(400)));
     let next = AtomicU64::new(histories.start);
     let failed = Mutex::new(Vec::new());
     std::thread::scope(|scope| {

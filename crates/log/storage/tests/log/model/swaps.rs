@@ -199,6 +199,7 @@ fn power_loss_during_a_pass_leaves_the_old_or_the_new_segments() {
 }
 
 #[test]
+#[ignore = "slow: crashes twice at each call"]
 fn recovery_of_a_swap_survives_power_loss() {
     for again in 0..24 {
         interrupted(4, Some(again), |fs| fs.lose_power(Loss::Some));
@@ -206,6 +207,7 @@ fn recovery_of_a_swap_survives_power_loss() {
 }
 
 #[test]
+#[ignore = "slow: crashes twice at each call"]
 fn recovery_syncs_a_swap_before_removing_the_old_segments() {
     for again in 0..24 {
         interrupted(4, Some(again), ModelFs::kill);

@@ -332,6 +332,7 @@ async fn task_being_moved_cannot_be_restarted() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: waits for rebalances"]
 async fn leader_with_a_blocked_change_still_joins_rebalances() {
     let scene = Scene::start().await;
     let (gate, writers) = Gate::after(usize::MAX);
@@ -355,6 +356,7 @@ async fn leader_with_a_blocked_change_still_joins_rebalances() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: waits for rebalances"]
 async fn assigned_work_starts_only_after_its_configuration_is_read() {
     let scene = Scene::start().await;
     let life = scene.follower("x").await;

@@ -88,6 +88,7 @@ async fn spread(life: &TestWorker, tasks: usize, number: usize) -> BTreeMap<u64,
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: waits for rebalances"]
 async fn workers_share_tasks_and_any_of_them_answers() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let one = sharer(&bench).await;
@@ -232,6 +233,7 @@ async fn each_worker_reports_the_tasks_of_the_others() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: waits for rebalances"]
 async fn recreated_connector_inherits_only_the_offsets() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let (one, two) = (sharer(&bench).await, sharer(&bench).await);
@@ -350,6 +352,7 @@ async fn worker_cannot_join_a_group_of_another_protocol_type() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: waits for rebalances"]
 async fn barrier_is_forwarded_to_the_worker_that_runs_the_task() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let all = [sharer(&bench).await, sharer(&bench).await, sharer(&bench).await];

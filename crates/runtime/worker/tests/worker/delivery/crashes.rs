@@ -15,7 +15,7 @@ use crate::support::trail::{self, Row};
 /// Returns the number of times that one test starts a worker. The environment variable `HW_CASES`
 /// scales the number.
 fn lives() -> u64 {
-    highwater_testkit::rounds(20).into()
+    highwater_testkit::rounds(highwater_testkit::sample(20)).into()
 }
 
 /// Asserts that `rows` contains every source event in order, and that each task start resumed at

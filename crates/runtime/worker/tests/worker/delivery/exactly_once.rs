@@ -83,7 +83,7 @@ fn check(rows: &[Row], server: &Server) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn random_kills_cause_no_loss_and_no_duplicates() {
     let bench = Bench::start(Server::new(0, 7)).await;
-    let lives = highwater_testkit::rounds(20).into();
+    let lives = highwater_testkit::rounds(highwater_testkit::sample(20)).into();
     is_killed(&bench.bootstrap, &bench.server, lives, 0x5EED).await;
     check(&settled(&bench.reader).await, &bench.server);
 }

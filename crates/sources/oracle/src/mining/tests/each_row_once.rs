@@ -337,7 +337,7 @@ impl Run {
 }
 
 proptest! {
-    #![proptest_config(highwater_testkit::config(1_000))]
+    #![proptest_config(highwater_testkit::config(highwater_testkit::sample(1_000)))]
 
     #[test]
     fn every_row_is_applied_once_and_in_the_order_of_its_log(

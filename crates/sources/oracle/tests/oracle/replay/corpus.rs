@@ -15,10 +15,10 @@ use crate::replay::checker::{self, value};
 use crate::replay::runs::{Delivery, Long, Lost, Plan, Reads, Run, Stop};
 use crate::replay::watch::{Watch, sparing};
 
-/// Checks 40 simulated histories with these database quirks. Each history stops the engine three
-/// times, with only part of the records acknowledged.
+/// Checks up to 40 simulated histories with these database quirks. Each history stops the engine
+/// three times, with only part of the records acknowledged.
 fn hold(quirks: &[Quirk], delivery: Delivery) {
-    for seed in 1..=40 {
+    for seed in 1..=u64::from(highwater_testkit::sample(40)) {
         let plan = Plan {
             settings: SimulationSettings {
                 log_bytes: 6_000,

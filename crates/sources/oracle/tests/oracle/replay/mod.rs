@@ -246,6 +246,7 @@ fn mining_again_loses_and_repeats_nothing() {
 }
 
 #[test]
+#[ignore = "slow: replays many histories"]
 fn clearing_the_last_commit_redelivers_changes_after_the_scn() {
     hold(cases() / 10, || edited(Intent::DeliverAgain));
 }

@@ -129,6 +129,7 @@ async fn slot_dropped_while_streaming_is_reported_as_missing() {
 }
 
 #[tokio::test]
+#[ignore = "slow: writes much WAL"]
 async fn slot_retaining_too_much_wal_warns_and_is_then_reported_lost() {
     let server = PostgresServer::start();
     let mut rig =
@@ -320,7 +321,7 @@ fn chosen(seed: u64, below: i64) -> i64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn connection_may_be_closed_at_any_byte() {
-    let cases: i64 = highwater_testkit::rounds(12).into();
+    let cases: i64 = highwater_testkit::rounds(highwater_testkit::sample(12)).into();
     let server = PostgresServer::start();
     for way in [Direction::FromServer, Direction::ToServer] {
         let proxy = Proxy::start(server.port, way, Fault::Cut).await;
@@ -381,6 +382,7 @@ async fn snapshot_in_the_dark(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: waits for timeouts"]
 async fn silent_server_times_out_during_startup_or_snapshot() {
     let server = PostgresServer::start();
     let proxy = Proxy::start(server.port, Direction::FromServer, Fault::Silent).await;

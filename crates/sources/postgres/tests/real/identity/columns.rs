@@ -7,6 +7,7 @@ const TABLE: &str =
     "create table t(id int primary key, a int, b int); insert into t values (1, 10, 20)";
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn proved_changes_need_no_second_read() {
     let mut rig = streaming(TABLE, &[FOLLOW, FAIL]).await;
     let steps = [

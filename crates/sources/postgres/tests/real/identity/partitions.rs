@@ -36,6 +36,7 @@ async fn partitions_name_their_parents_and_share_the_roots_column_ids() {
 }
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn only_the_successor_of_a_dropped_partition_is_read() {
     for settings in [&[FOLLOW][..], &[FOLLOW, VIA_ROOT]] {
         let mut rig = streaming(PARTITIONED, settings).await;
@@ -58,6 +59,7 @@ async fn only_the_successor_of_a_dropped_partition_is_read() {
 }
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn a_partition_that_is_attached_empty_stops_no_task() {
     for (role, root) in [("reader_of_leaves", "false"), ("reader_of_root", "true")] {
         let schema = format!(

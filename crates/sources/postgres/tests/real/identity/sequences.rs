@@ -62,6 +62,7 @@ async fn run_history(rig: &mut Rig, seed: u64) {
 }
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn a_consumer_that_follows_ids_ends_with_the_sources_tables() {
     let settings = [&[FOLLOW][..], &[FOLLOW, ALL_TABLES], &[ALL_TABLES]];
     let cases = highwater_testkit::rounds(3).into();

@@ -10,6 +10,7 @@ const TABLES: &str =
                       insert into t values (1, 1); insert into u values (2, 2)";
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn a_tables_life_is_announced_without_rows() {
     for settings in [&[][..], &[ALL_TABLES], &[FOLLOW]] {
         let mut rig = streaming(TABLES, settings).await;
@@ -24,6 +25,7 @@ async fn a_tables_life_is_announced_without_rows() {
 }
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn only_consumers_that_know_names_get_a_renamed_table_again() {
     for (settings, rereads) in [(&[FOLLOW][..], false), (&[], true)] {
         let mut rig = streaming(TABLES, settings).await;

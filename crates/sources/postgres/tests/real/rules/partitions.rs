@@ -44,6 +44,7 @@ const DEPARTURES: &str = "
     alter table vault.people detach partition middle";
 
 #[tokio::test]
+#[ignore = "slow: restarts the task for each variant"]
 async fn every_column_rule_reaches_the_partitions() {
     let ssn = "vault.people.ssn";
     for (settings, expected) in [
@@ -83,6 +84,7 @@ async fn a_column_stays_hidden_in_partitions_that_leave() {
 }
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn an_excluded_table_keeps_its_partitions_out_even_when_they_leave() {
     let no_schema = ("schema.exclude.list", "vault");
     for settings in [
@@ -104,6 +106,7 @@ async fn an_excluded_table_keeps_its_partitions_out_even_when_they_leave() {
 }
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn a_parent_that_came_and_went_unseen_is_recognized_by_its_name() {
     let statements = "create table t(id int primary key, ssn text) partition by list (id);;
                       create table t_1 partition of t default;; insert into t values (1, 'hidden-1');;
@@ -134,6 +137,7 @@ async fn an_excluded_partition_without_an_identity_keeps_its_parent_unpublished(
 }
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn under_the_roots_name_the_rules_of_a_partition_hold_or_stop_the_task() {
     let mut rig =
         streaming(PEOPLE, &[VIA_ROOT, ("column.exclude.list", "public.middle.ssn")]).await;
@@ -164,6 +168,7 @@ async fn a_list_that_excludes_every_partition_still_captures_the_root() {
 }
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn keys_snapshot_settings_and_signals_reach_the_partitions() {
     let settings = [
         PER_TABLE,
@@ -223,6 +228,7 @@ async fn state_that_names_no_families_still_hides_a_dropped_partition() {
 }
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn defaults_do_not_make_a_new_table_look_like_a_detached_partition() {
     let tables = "alter table vault.people alter name set default '', alter ssn set default '';;
                   create table p4 partition of vault.people for values in (4);

@@ -10,6 +10,7 @@ const FIRST: &str = "create table a_b(id int primary key); insert into a_b value
 const SECOND: &str = r#"create table "a b"(id int primary key); insert into "a b" values (7)"#;
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn a_table_keeps_its_topic_across_a_restart() {
     for settings in [vec![PER_TABLE], vec![PER_TABLE, ALL_TABLES]] {
         let mut rig = streaming(FIRST, &settings).await;
@@ -26,6 +27,7 @@ async fn a_table_keeps_its_topic_across_a_restart() {
 }
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn the_topic_of_a_dropped_table_is_reused_without_tombstones() {
     let mut rig = streaming(FIRST, &[PER_TABLE]).await;
     run_while_stopped(&mut rig, &format!("drop table a_b; {SECOND}")).await;
@@ -36,6 +38,7 @@ async fn the_topic_of_a_dropped_table_is_reused_without_tombstones() {
 }
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn a_second_read_keeps_the_rows_whose_deletes_are_skipped() {
     for routing in ["trail", "table"] {
         let settings = [("topic.routing", routing), ("skipped.operations", "d")];

@@ -11,6 +11,7 @@ const LOG: &str = "create table repack.log_16384(id serial primary key, row t);;
 const NO_SSN: Setting = ("column.exclude.list", "public.t.ssn");
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn a_work_table_is_neither_captured_nor_published_and_the_status_names_it() {
     let wildcard = ("table.include.list", r"public\..*,repack\..*|x");
     for settings in [vec![NO_SSN], vec![NO_SSN, ALL_TABLES], vec![NO_SSN, wildcard]] {

@@ -106,6 +106,7 @@ async fn a_commit_that_waits_for_a_synchronous_standby_is_not_overwritten() {
 }
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn an_open_transaction_does_not_hold_a_requested_snapshot_back() {
     let mut rig = Rig::watchful(TABLE, &[NO_DATA]).await;
     rig.quiesce().await;
@@ -118,6 +119,7 @@ async fn an_open_transaction_does_not_hold_a_requested_snapshot_back() {
 }
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn a_condition_has_no_marks_and_a_cancelled_snapshot_has_no_end() {
     let keyless = "create table k(v int); alter table k replica identity full";
     let mut rig = Rig::watchful(&format!("{TABLE}; {keyless}"), &[NO_DATA]).await;

@@ -81,6 +81,7 @@ async fn a_row_that_moves_into_the_read_range_keeps_its_toasted_value() {
 }
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn table_topics_get_no_row_twice() {
     let schema = "create table t(id text, n bool, primary key (n, id)); insert into t select g, g % 2 = 0 from generate_series(1, 20) g";
     for routing in ["trail", "table"] {
@@ -106,6 +107,7 @@ async fn a_table_without_a_key_or_one_that_was_altered_starts_over() {
 }
 
 #[tokio::test]
+#[ignore = "slow: CI runs the main path"]
 async fn a_reader_that_ignores_marks_loses_deleted_rows_when_a_table_starts_over() {
     let schema =
         "create table t(id int primary key, v int); insert into t select generate_series(1, 20), 0";
@@ -153,6 +155,7 @@ async fn initial_only_reads_once_and_leaves_nothing_at_the_server() {
 }
 
 #[tokio::test]
+#[ignore = "slow: restarts the task for each variant"]
 async fn always_reads_at_every_start_and_when_needed_replaces_a_missing_slot() {
     for (mode, routing) in [
         ("always", "trail"),

@@ -402,7 +402,7 @@ impl Subject {
 }
 
 proptest! {
-    #![proptest_config(highwater_testkit::config(60))]
+    #![proptest_config(highwater_testkit::config(highwater_testkit::sample(60)))]
 
     #[test]
     fn no_history_reveals_a_hidden_column_or_stops_the_task(

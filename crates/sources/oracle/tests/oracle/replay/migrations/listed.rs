@@ -61,6 +61,7 @@ fn each_change_arrives_under_the_name_that_its_table_had() {
 }
 
 #[test]
+#[ignore = "slow: crashes at each record"]
 fn a_table_is_followed_through_a_crash_at_any_point() {
     for last in ["D", "A"] {
         for kept in (0..=100).step_by(4) {

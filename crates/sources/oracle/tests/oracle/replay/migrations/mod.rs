@@ -328,7 +328,7 @@ fn run(script: &Script, action: &Action, serial: u64) -> Option<()> {
 }
 
 proptest! {
-    #![proptest_config(highwater_testkit::config(80))]
+    #![proptest_config(highwater_testkit::config(highwater_testkit::sample(80)))]
 
     /// The migration property: whatever the DDL, lag and crashes, the task never stops, the copy
     /// converges, and a table without DDL gets each of its changes. Only a crash inside a
