@@ -8,7 +8,7 @@ from importlib.util import find_spec
 from pathlib import Path
 
 from testing.e2e.matrix import runner
-from testing.e2e.matrix.cells import Cell, all_cells, ci_cells
+from testing.e2e.matrix.cells import CI_PIPELINES, Cell, all_cells, cells_of
 from testing.e2e.matrix.clock import TIMEOUT
 from testing.support.packages import python_with
 from testing.support.sqlserver_database import PACKAGES
@@ -31,7 +31,7 @@ def main() -> int:
     options = parser.parse_args()
 
     if options.ci:
-        cells = ci_cells()
+        cells = cells_of(CI_PIPELINES)
     cells = [cell for cell in cells if all(name in getattr(options, it) for it, name in cell._asdict().items())]
     if not cells:
         parser.error("the matrix has no such cell")

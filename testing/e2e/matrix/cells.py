@@ -25,16 +25,16 @@ class Cell(NamedTuple):
 
 
 class Selected(NamedTuple):
-    """One pipeline of CI: the rule of each destination, and the events after the first copy."""
+    """One pipeline of a fixed selection: the rule of each destination, and the events after the first copy."""
 
     source: str
     rules: Mapping[str, str]
     events: Sequence[str]
 
 
-# Each source, destination and later event occurs once, and each rule at least once. CI lacks MySQL and OpenSearch.
+# Each source, destination and later event occurs once, and each rule at least once, apart from MySQL and OpenSearch.
 # An event goes where it does the most: a new type to a database copy, and a hidden column to a rule that hides it.
-CI_PIPELINES = (
+SELECTION = (
     Selected(
         "postgres",
         {"postgres": "closed", "iceberg": "closed", "redis": "closed"},
@@ -58,6 +58,11 @@ CI_PIPELINES = (
     Selected("oracle", {"kafka-row": "columns", "kafka-simple": "columns", "documents": "columns"}, ("rename-column",)),
     Selected("servicenow", {"webhook-copy": "none", "stream": "none"}, ("late-destination", "drop-column")),
 )
+# CI takes the paths on which a hidden value is most likely to leak: a rename, and a table's first copy.
+CI_PIPELINES = (
+    Selected("postgres", {"postgres": "closed", "iceberg": "closed", "redis": "closed"}, ("rename-hidden-column",)),
+    Selected("mariadb", {"mariadb": "exclusion", "kafka": "exclusion", "webhook-events": "where"}, ()),
+)
 
 
 def all_cells() -> list[Cell]:
@@ -69,11 +74,11 @@ def all_cells() -> list[Cell]:
     ]
 
 
-def ci_cells() -> list[Cell]:
-    """Returns the cells of `CI_PIPELINES`."""
+def cells_of(pipelines: Sequence[Selected]) -> list[Cell]:
+    """Returns the cells of a fixed selection."""
     chosen = {
         Cell(pipeline.source, destination, rule, event)
-        for pipeline in CI_PIPELINES
+        for pipeline in pipelines
         for destination, rule in pipeline.rules.items()
         for event in (FIRST_COPY.name, *pipeline.events)
     }

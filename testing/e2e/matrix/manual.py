@@ -19,7 +19,7 @@ One test can run every source into every destination, with each [rule](../pipeli
 through the events below while rows are written. After each event, the destination must be right, and no hidden value
 may have arrived. An event that loses changes can need a person, and the test then runs the printed remedy.
 
-CI has each source, destination, rule and event at least once, apart from MySQL and OpenSearch.
+CI has the first copy from PostgreSQL and MariaDB into six destinations, and the rename of a hidden column.
 Each run of the full tests has every source with every destination and event, under one rule that rotates.
 The cases have never all run on one build. In the tables, *yes* means that the test has the case.
 

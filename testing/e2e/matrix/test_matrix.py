@@ -1,6 +1,7 @@
 """Runs the cells, and shows that a damaged destination fails its cell."""
 
-# suite: part=matrix/selection only=.Selection. system timeout=3600 packages=pymssql==2.6.1
+# suite: part=matrix/path only=.MainPath. system
+# suite: part=matrix/selection only=.Selection. full timeout=3600 packages=pymssql==2.6.1
 # suite: part=matrix/rotation only=.Rotation. full alone env=HW_RELEASE=1 timeout=7200 packages=pymssql==2.6.1
 # suite: part=matrix/damage full
 
@@ -9,7 +10,7 @@ import unittest
 from contextlib import ExitStack
 
 from testing.e2e.matrix import runner
-from testing.e2e.matrix.cells import ci_cells, rotating_cells
+from testing.e2e.matrix.cells import CI_PIPELINES, SELECTION, cells_of, rotating_cells
 from testing.e2e.matrix.clock import TIMEOUT
 from testing.e2e.matrix.compare import Check
 from testing.e2e.matrix.destinations import DESTINATIONS
@@ -31,10 +32,16 @@ def assert_none_failed(results):
         raise AssertionError("\n".join(failed))
 
 
+class MainPath(unittest.TestCase):
+    def test_no_cell_of_ci_fails(self) -> None:
+        file = runner.RESULTS.with_stem("matrix-path")
+        assert_none_failed(runner.run(cells_of(CI_PIPELINES), file=file, jobs=SELECTION_JOBS))
+
+
 class Selection(unittest.TestCase):
     def test_no_cell_fails_in_the_selection(self):
         file = runner.RESULTS.with_stem("matrix-selection")
-        assert_none_failed(runner.run(ci_cells(), file=file, jobs=SELECTION_JOBS))
+        assert_none_failed(runner.run(cells_of(SELECTION), file=file, jobs=SELECTION_JOBS))
 
 
 class Rotation(unittest.TestCase):

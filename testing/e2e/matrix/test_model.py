@@ -269,19 +269,23 @@ class Keyed(unittest.TestCase):
 
 
 class Selection(unittest.TestCase):
-    def test_ci_has_every_source_destination_rule_and_event_whose_server_it_has(self):
+    def test_it_has_every_source_destination_rule_and_event_whose_server_is_installed(self):
+        selected = cells.cells_of(cells.SELECTION)
         for field, absent in ("source", {"mysql"}), ("destination", {"opensearch"}), ("rule", set()), ("event", set()):
-            every, chosen = ({getattr(cell, field) for cell in it} for it in (cells.all_cells(), cells.ci_cells()))
+            every, chosen = ({getattr(cell, field) for cell in it} for it in (cells.all_cells(), selected))
             self.assertEqual(every - chosen, absent)
 
-    def test_the_plan_refuses_no_destination_of_ci(self):
-        refused = {(source.name, destination) for source in SOURCES for destination in source.refusals}
-        self.assertEqual(refused & {cell[:2] for cell in cells.ci_cells()}, set())
+    def test_ci_runs_a_part_of_the_selection(self) -> None:
+        self.assertLess(set(cells.cells_of(cells.CI_PIPELINES)), set(cells.cells_of(cells.SELECTION)))
 
-    def test_every_cell_is_in_one_pipeline_and_ci_has_one_for_each_source(self):
+    def test_the_plan_refuses_no_selected_destination(self):
+        refused = {(source.name, destination) for source in SOURCES for destination in source.refusals}
+        self.assertEqual(refused & {cell[:2] for cell in cells.cells_of(cells.SELECTION)}, set())
+
+    def test_every_cell_is_in_one_pipeline_and_the_selection_has_one_for_each_source(self):
         every = cells.all_cells()
         self.assertEqual(sorted(cell for group in cells.by_pipeline(every) for cell in group), sorted(every))
-        self.assertEqual(len(cells.by_pipeline(cells.ci_cells())), len(cells.CI_PIPELINES))
+        self.assertEqual(len(cells.by_pipeline(cells.cells_of(cells.SELECTION))), len(cells.SELECTION))
 
     def test_each_rotation_has_every_rule_and_event_and_six_have_every_cell(self):
         every = cells.all_cells()
