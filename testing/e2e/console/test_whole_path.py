@@ -4,7 +4,6 @@ One page does everything: it loads only the overview by its address, and every c
 test itself only plays the world outside, which is the databases and the receiver, and checks what arrives there.
 """
 
-# suite: part=console/path only=.WebhookPath. system
 # suite: part=console/whole-path
 
 import json

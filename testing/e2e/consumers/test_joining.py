@@ -7,7 +7,7 @@
 HW_SEED selects the statements and the steps; their interleaving depends on timing. HW_CASES sets the number of rounds.
 """
 
-# suite: part=consumers/postgres
+# suite: part=consumers/postgres full
 # suite: part=consumers/mysql only=mysql full
 # suite: part=consumers/kafka only=kafka full
 

@@ -1,6 +1,7 @@
 """The Iceberg sink's rounds: incomplete ones, large transactions and lost tables."""
 
-# suite: part=destinations test
+# suite: part=destinations only=an_excluded_column,never_shows_rows_twice,without_its_ledger,its_own_offset test
+# suite: part=iceberg/rounds full
 
 import shutil
 from contextlib import contextmanager

@@ -3,7 +3,7 @@
 HW_SEED repeats the rounds, and HW_SCALE multiplies them.
 """
 
-# suite: part=direct/types only=MariaDb.test_into_all
+# suite: part=direct/types only=MariaDb.test_into_all full
 # suite: part=direct/property full rotates
 
 import hmac

@@ -1,6 +1,6 @@
 """Changes that other Iceberg writers have got wrong, from SQL in the source to the rows that outside readers see."""
 
-# suite: part=iceberg/recovery only=despite_kills
+# suite: part=iceberg/recovery only=despite_kills,.Changes.test_unchanged_large full
 # suite: part=iceberg/changes
 # suite: part=iceberg/changes-long only=.Long.,.FromMySql. skip=despite_kills full
 # suite: part=iceberg/changes-readers only=.Polars.,.ClickHouse. full rotates

@@ -1,6 +1,5 @@
 """`highwater replicate`, `verify` and the monitoring commands with an `iceberg:` target."""
 
-# suite: part=iceberg/recovery only=cannot_take_the_tables,excluded_later
 # suite: part=iceberg/commands only=verify_names_the_rows full
 # suite: part=iceberg/commands-long full
 

@@ -1,6 +1,6 @@
 """Partitions, sort orders and properties, as outside readers see them."""
 
-# suite: part=iceberg/changes
+# suite: part=iceberg/changes full
 # suite: part=iceberg/changes-long only=.Long. full
 # suite: part=iceberg/changes-readers only=.Polars. full rotates
 

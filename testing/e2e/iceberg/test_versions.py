@@ -1,6 +1,6 @@
 """What readers see during migrations, and the changes that the source does not log."""
 
-# suite: part=iceberg/changes
+# suite: part=iceberg/changes full
 # suite: part=iceberg/changes-long only=.Long.,.LargeCascades. full
 # suite: part=iceberg/generated only=.Generated. postgres=18 full
 

@@ -1,5 +1,7 @@
 """`highwater connector import` replaces a Debezium connector with a pipeline."""
 
+# suite: full
+
 import json
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer

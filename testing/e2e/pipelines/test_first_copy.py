@@ -1,6 +1,5 @@
 """The first copy in page order and directly, with kills at the points that decide its result."""
 
-# suite: only=a_kill_during_the_load,a_file_copies_directly
 # suite: full
 
 import shutil

@@ -1,7 +1,6 @@
 """A cut-over takes the pipeline's other destinations to the new database, and back again."""
 
 # suite: full
-# suite: only=OneServer.test_a_copy_follows system
 
 import itertools
 import json

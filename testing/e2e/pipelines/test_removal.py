@@ -1,6 +1,5 @@
 """A removal says what it discards, and leaves nothing of the pipeline behind."""
 
-# suite: only=a_renamed_webhook
 # suite: full
 
 import re

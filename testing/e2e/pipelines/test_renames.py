@@ -1,6 +1,5 @@
 """A listed table stays in its pipeline after a rename, and a removed table can be added again."""
 
-# suite: only=FromPostgres.test_a_renamed_table_keeps
 # suite: full
 
 from testing.e2e.pipelines.shop import PASSWORD, SCHEMA, ShopTest

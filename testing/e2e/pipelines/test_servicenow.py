@@ -1,6 +1,7 @@
 """Pipelines from a simulated ServiceNow instance."""
 
 # suite: part=pipelines/servicenow-long only=.Long. full
+# suite: full
 
 import contextlib
 import json

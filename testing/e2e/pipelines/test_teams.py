@@ -1,6 +1,6 @@
 """A grant on a pipeline lets a team see, pause, verify and export it, and nothing else."""
 
-# suite: only=parallel_status_requests full
+# suite: full
 
 import json
 from concurrent.futures import ThreadPoolExecutor

@@ -1,5 +1,7 @@
 """A webhook of events gets what the application did, and nothing else."""
 
+# suite: full
+
 import json
 from typing import Any
 

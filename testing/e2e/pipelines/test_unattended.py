@@ -1,6 +1,6 @@
 """A file that nobody attends hides its columns first, and says why the rest is not applied."""
 
-# suite: only=a_renamed_or_unreadable_file,a_waiting_pipeline full
+# suite: full
 
 import json
 import threading

@@ -1,6 +1,5 @@
 """Runs each incident against a real PostgreSQL, and checks that the copy ends equal or the pipeline stops."""
 
-# suite: part=recovery only=rolled_back
 # suite: part=incidents full
 
 import re

@@ -1,7 +1,6 @@
 """Checks that a second read removes a copy's rows only with consent, or if nothing speaks against it."""
 
-# suite: part=recovery/kept-rows only=Postgres.test_an_automatic_recovery_keeps
-# suite: part=recovery/kept-rows-more full
+# suite: part=recovery/kept-rows full
 
 from testing.e2e.pipelines.shop import ShopTest
 from testing.e2e.verify.audited import await_audit

@@ -1,6 +1,6 @@
 """Runs incidents under writes, and checks that the copy ends equal after no command or one."""
 
-# suite: part=recovery/postgres only=a_restore_waits,an_invalidated_slot
+# suite: part=recovery/postgres only=a_restore_waits
 # suite: part=recovery/lost-folder only=reveals_nothing
 # suite: part=recover full
 

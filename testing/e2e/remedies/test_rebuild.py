@@ -1,7 +1,6 @@
 """Follows the remedy that rebuilds a stopped table, in a database and in a lake."""
 
-# suite: part=remedies/rebuild only=corrected_row
-# suite: part=remedies/rebuild-long full
+# suite: part=remedies/rebuild full
 
 import json
 import re

@@ -1,6 +1,5 @@
 """Checks the owners, privileges, settings and unlogged tables that a target has after `highwater cutover`."""
 
-# suite: part=cutover only=under_the_masks
 # suite: part=cutover-access full
 # suite: part=cutover-access-18 only=random_grants postgres=18 full repeat
 # suite: part=cutover-mysql-8.4 only=mysql mysql=8.4 full repeat

@@ -1,6 +1,5 @@
 """Checks that `verify` and `cutover` compare definitions in both directions, and that a full copy follows them."""
 
-# suite: part=cutover only=replaced_trigger
 # suite: part=definitions full
 # suite: part=definitions-8.4 only=mysql mysql=8.4 full repeat
 # suite: part=definitions-18 only=every_kind postgres=18 full repeat

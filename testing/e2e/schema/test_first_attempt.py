@@ -1,6 +1,5 @@
 """Moves databases that have tables without a key, unusual keys, generated columns or extensions."""
 
-# suite: part=cutover only=only_its_own_flag
 # suite: part=cutover-first-attempt full
 # suite: part=cutover-first-attempt-18 only=temporal postgres=18 full
 

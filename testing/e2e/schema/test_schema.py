@@ -1,6 +1,5 @@
 """Checks the definitions that `highwater replicate` creates in an empty target, and how they follow later DDL."""
 
-# suite: part=verify only=default_level
 # suite: part=replicate-schema full
 # suite: part=replicate-schema-9.6 only=mysql_tables_are_equal mysql=9.6 full repeat
 

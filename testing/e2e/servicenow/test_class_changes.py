@@ -1,6 +1,6 @@
 """Pipelines whose rows change their class, and so move between the tables of a hierarchy."""
 
-# suite: part=servicenow-classes skip=.Long. system packages=
+# suite: part=servicenow-classes skip=.Long. full packages=
 # suite: part=servicenow-classes-long only=.Long. full packages=
 
 import json

@@ -1,9 +1,6 @@
 """The SQL sink changes only the tables that its records name, and remembers which copies are incomplete."""
 
-# suite: part=sql-sink/postgres only=Postgres.test_a_key_change_is,Postgres.test_a_displaced_row
-# suite: part=sql-sink/postgres only=Postgres.test_sweep_and_truncate,Postgres.test_streamed_changes
-# suite: part=sql-sink/postgres only=Postgres.test_triggers_and_rules,Postgres.test_a_missed_change
-# suite: part=sql-sink/mariadb only=MySql.test_sweep_and_truncate,MySql.test_streamed_changes
+# suite: part=sql-sink/postgres only=Postgres.test_sweep_and_truncate
 # suite: part=sql-sink/postgres skip=.MySql. full
 # suite: part=sql-sink/mariadb skip=.Postgres. full
 # suite: part=sql-sink/mysql-8.4 only=.MySql. mysql=8.4 full repeat

@@ -1,10 +1,8 @@
 """The SQL sink follows schema changes by the ids of tables and columns."""
 
 # suite: part=sql-sink/postgres only=Postgres.test_columns_are_renamed,Postgres.test_only_its_own
-# suite: part=sql-sink/postgres only=Postgres.test_tables_are_swapped,Postgres.test_types_and_keys
-# suite: part=sql-sink/postgres only=Postgres.test_a_reused_name,Postgres.test_an_excluded_column
-# suite: part=sql-sink/postgres only=Postgres.test_range_and_list,Postgres.test_a_replay_ends
-# suite: part=sql-sink/mariadb only=MySql.test_columns_are_renamed,MySql.test_only_its_own,MySql.test_steps_that_a
+# suite: part=sql-sink/postgres only=Postgres.test_an_excluded_column
+# suite: part=sql-sink/mariadb only=MySql.test_columns_are_renamed
 # suite: part=sql-sink/postgres skip=.MySql. full
 # suite: part=sql-sink/mariadb skip=.Postgres. full
 # suite: part=sql-sink/mysql-8.4 only=.MySql. mysql=8.4 full repeat

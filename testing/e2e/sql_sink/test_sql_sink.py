@@ -2,13 +2,10 @@
 
 # suite: part=sql-sink/postgres only=Postgres.test_operations,Postgres.test_types_are,Postgres.test_names_and_values
 # suite: part=sql-sink/postgres only=Postgres.test_a_failed_transaction,Postgres.test_a_replaced_task
-# suite: part=sql-sink/postgres only=Postgres.test_the_source_is,Postgres.test_kill_resumes
-# suite: part=sql-sink/postgres only=Postgres.test_snapshot_deletes,Postgres.test_schema_evolution
-# suite: part=sql-sink/postgres only=Postgres.test_foreign_keys,Postgres.test_bad_values,Postgres.test_a_key_is_never
-# suite: part=sql-sink/postgres only=Postgres.test_an_ambiguous_row,Postgres.test_key_changes_keep
-# suite: part=sql-sink/postgres only=Postgres.test_resumes_from_released,Postgres.test_a_restored_target
-# suite: part=sql-sink/mariadb only=MySql.test_operations,MySql.test_names_and_values,MySql.test_snapshot_deletes
-# suite: part=sql-sink/mariadb only=MySql.test_a_failed_transaction,MySql.test_a_replaced_task,MySql.test_the_source_is
+# suite: part=sql-sink/postgres only=Postgres.test_the_source_is,Postgres.test_snapshot_deletes
+# suite: part=sql-sink/postgres only=Postgres.test_an_ambiguous_row,Postgres.test_resumes_from_released
+# suite: part=sql-sink/mariadb only=MySql.test_operations,MySql.test_names_and_values
+# suite: part=sql-sink/mariadb only=MySql.test_a_failed_transaction,MySql.test_the_source_is
 # suite: part=sql-sink/postgres skip=.MySql. full
 # suite: part=sql-sink/mariadb skip=.Postgres. full
 # suite: part=sql-sink/mysql-8.4 only=.MySql. mysql=8.4 full repeat

@@ -1,6 +1,5 @@
 """The target's work for a change of many rows is proportional to their number."""
 
-# suite: part=sql-sink/mariadb only=MySql.test_deletes
 # suite: part=sql-sink/statement-costs full
 # suite: part=sql-sink/statement-costs-mysql-8.4 only=.MySql. mysql=8.4 full repeat
 

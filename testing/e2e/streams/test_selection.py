@@ -1,5 +1,7 @@
 """Rules, typed values and shards, from a real PostgreSQL server to `highwater stream tail`."""
 
+# suite: full
+
 import json
 import re
 from decimal import Decimal

@@ -1,6 +1,5 @@
 """Checks that `replicate --until-caught-up` and `verify --connector` are right after migrations."""
 
-# suite: part=verify only=migrations_and_new_tables
 # suite: part=replicate-command full
 
 import json

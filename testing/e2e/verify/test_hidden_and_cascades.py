@@ -1,6 +1,5 @@
 """Checks that `replicate` repeats unlogged foreign key actions, and keeps hidden columns out of the target."""
 
-# suite: part=verify only=deletes_and_updates,filled_under_another_name
 # suite: part=replicate-command full
 # suite: part=verify-mysql-8.4 only=only_the_source mysql=8.4 full repeat
 

@@ -1,6 +1,5 @@
 """A sink's own lists of tables and columns, on a trail that has everything."""
 
-# suite: part=second-command only=follows_renames
 # suite: part=narrowed-copy full
 
 from testing.e2e.verify.engines import Schema

@@ -1,7 +1,6 @@
 """Checks that only `highwater allow-overwrite` lets a pipeline replace a live database or an earlier copy."""
 
-# suite: part=cutover/overwrite only=finished_move_in_postgres
-# suite: part=cutover/overwrite-long full
+# suite: part=cutover/overwrite full
 # suite: part=cutover/overwrite-mysql-8.4 only=in_mysql mysql=8.4 full repeat
 
 import json

@@ -1,6 +1,5 @@
 """Reaches PostgreSQL through PgBouncer, whose server sessions an application shares."""
 
-# suite: part=verify only=one_shared_session
 # suite: part=verify-pooler full
 
 from dataclasses import dataclass

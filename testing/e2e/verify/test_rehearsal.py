@@ -1,6 +1,6 @@
 """Runs `highwater cutover --check`, and the cut-over that follows it."""
 
-# suite: part=cutover/rehearsal
+# suite: part=cutover/rehearsal full
 # suite: part=cutover/rehearsal-long only=.Long. full
 
 import json

@@ -1,7 +1,6 @@
 """Runs `highwater cutover --reverse`, and goes back to the old database."""
 
-# suite: part=cutover/reverse only=there_and_back_in_postgres
-# suite: part=cutover/reverse-long full
+# suite: part=cutover/reverse full
 
 import re
 

@@ -1,7 +1,7 @@
 """A second command on a database does no harm to the destinations of the first."""
 
-# suite: part=second-command
-# suite: part=second-command only=a_changed_source_names,a_new_replica_never full
+# suite: part=second-command only=watching_one_table
+# suite: part=second-command full
 
 from testing.e2e.verify.engines import Schema
 from testing.e2e.verify.replicate_test import ReplicateTest

@@ -3,7 +3,8 @@
 Every default leads to the tests' own servers and folders.
 """
 
-# suite: only=.Pipelines. full
+# suite: only=psql_and_highwater_reach,require_auth_limits
+# suite: full
 
 import json
 import os

@@ -1,6 +1,7 @@
 """Kills the server and moves partitions while the HTTP sink delivers to a receiver that fails at random."""
 
 # suite: part=kills/webhook only=survives_kills test
+# suite: full
 
 import json
 import os

@@ -1,5 +1,7 @@
 """Webhooks for events and for copies, and several webhooks of one source."""
 
+# suite: full
+
 import json
 
 from testing.support.http_sink import HttpSinkTest

@@ -1,5 +1,8 @@
 """Rules, masks, requests for single rows and `capture --webhook`, from PostgreSQL to the receiver."""
 
+# suite: only=a_rest_copy_equals,masks_cover_keys,a_delete_waits,typed_values
+# suite: full
+
 import json
 import re
 import signal

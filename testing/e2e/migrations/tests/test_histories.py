@@ -3,7 +3,7 @@
 HW_SEED draws other histories. HW_SCALE multiplies their number for each pair of databases, and HW_CASES sets it.
 """
 
-# suite: part=migrations/histories only=.test_postgres_to_postgres,.test_mysql_to_postgres
+# suite: part=migrations/histories only=.test_postgres_to_postgres,.test_mysql_to_postgres full
 # suite: part=migrations/histories-mysql full rotates
 # suite: part=iceberg/histories only=_to_iceberg full rotates
 # suite: part=migrations/histories-oracle only=.test_oracle_ full

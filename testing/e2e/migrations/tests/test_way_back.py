@@ -1,7 +1,6 @@
 """Migrates the new database of a move. The old one must follow without a command, and lose nothing without consent."""
 
-# suite: part=migrations/way-back only=drops_wait_for_consent_in_postgres
-# suite: part=migrations/way-back-long full
+# suite: part=migrations/way-back full
 # suite: part=migrations/way-back-8.4 only=mysql mysql=8.4 full repeat
 
 import unittest
