@@ -1,6 +1,6 @@
 """Checks that no selection of packages makes Cargo compile a dependency a second time with other features."""
 
-# suite: part=features
+# suite: part=features full
 
 import subprocess
 import sys

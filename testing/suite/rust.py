@@ -119,7 +119,8 @@ def doctests(target: Target, text: str) -> Iterator[Part]:
         yield Part(
             f"cargo/{target.folder.name}/doc",
             partial(run_doctests, [target.package]),
-            tier=first_tier(target),
+            # Rustdoc compiles each crate again, and an example guards no data.
+            tier=Tier.FULL if target.is_default_member else first_tier(target),
             static=True,
             compiles=True,
             doctests_of=target.package,
@@ -129,8 +130,8 @@ def doctests(target: Target, text: str) -> Iterator[Part]:
 
 
 def with_joined_doctests(available: Sequence[Part]) -> list[Part]:
-    """Replaces the doc tests of the first tier by one part, so that Cargo checks the workspace only once."""
-    joined = [part for part in available if part.doctests_of and part.tier is Tier.TEST]
+    """Replaces the doc tests of the default members by one part, so that Cargo checks the workspace only once."""
+    joined = [part for part in available if part.doctests_of and part.tier is Tier.FULL]
     if not joined:
         return list(available)
 

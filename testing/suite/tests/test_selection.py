@@ -3,9 +3,10 @@
 import os
 import unittest
 from collections import Counter
+from functools import cache
 from unittest import mock
 
-from testing.suite import history, preparation, python, run, selection
+from testing.suite import history, preparation, python, run, rust, selection
 from testing.suite.runner import Part
 from testing.suite.tiers import Tier
 from testing.support import cargo
@@ -70,6 +71,12 @@ class Choices(unittest.TestCase):
 
 
 class Repository(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls) -> None:
+        # Each search for the parts reads every test file of the repository.
+        for module in python, rust:
+            cls.enterClassContext(mock.patch.object(module, "parts", cache(module.parts)))
+
     def setUp(self):
         self.enterContext(mock.patch.dict(os.environ, TIERS="", SUBJECT=""))
 
@@ -122,9 +129,10 @@ class Repository(unittest.TestCase):
         def doc_parts(command, parts):
             return [part.name for part in run.select(command, parts, "") if part.doctests_of]
 
-        self.assertEqual(doc_parts("test", []), ["cargo/doc"])
+        self.assertEqual(doc_parts("test", []), [])
+        self.assertCountEqual(doc_parts("full", []), ["cargo/doc", "cargo/client/doc"])
         self.assertEqual(doc_parts("test", ["cargo/doc"]), ["cargo/doc"])
-        self.assertEqual(doc_parts("test", ["cargo/cdc"]), ["cargo/cdc/doc"])
+        self.assertEqual(doc_parts("full", ["cargo/cdc"]), ["cargo/cdc/doc"])
 
     def test_the_parts_have_different_names(self):
         counts = Counter(names(run.select("full", [], "")))
