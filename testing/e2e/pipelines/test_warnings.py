@@ -1,7 +1,6 @@
 """A pipeline is degraded by real obstacles and unaccepted warnings, and by nothing else."""
 
 # suite: full
-# suite: only=test_a_file_acknowledges system
 
 import json
 import re

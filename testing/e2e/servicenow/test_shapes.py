@@ -1,6 +1,6 @@
 """`where`, `columns`, `mask` and `rename` in pipelines from ServiceNow."""
 
-# suite: part=servicenow-shapes skip=.Long. system packages=
+# suite: part=servicenow-shapes skip=.Long. full packages=
 # suite: part=servicenow-shapes-long only=.Long. full packages=
 
 import hmac

@@ -1,6 +1,6 @@
 """The SQL sink changes only the tables that its records name, and remembers which copies are incomplete."""
 
-# suite: part=sql-sink/postgres only=Postgres.test_sweep_and_truncate
+# suite: part=sql-sink/postgres-tables only=Postgres.test_sweep_and_truncate
 # suite: part=sql-sink/postgres skip=.MySql. full
 # suite: part=sql-sink/mariadb skip=.Postgres. full
 # suite: part=sql-sink/mysql-8.4 only=.MySql. mysql=8.4 full repeat

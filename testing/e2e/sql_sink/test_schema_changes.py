@@ -1,7 +1,7 @@
 """The SQL sink follows schema changes by the ids of tables and columns."""
 
-# suite: part=sql-sink/postgres only=Postgres.test_columns_are_renamed,Postgres.test_only_its_own
-# suite: part=sql-sink/postgres only=Postgres.test_an_excluded_column
+# suite: part=sql-sink/postgres-tables only=Postgres.test_columns_are_renamed,Postgres.test_only_its_own
+# suite: part=sql-sink/postgres-tables only=Postgres.test_an_excluded_column
 # suite: part=sql-sink/mariadb only=MySql.test_columns_are_renamed
 # suite: part=sql-sink/postgres skip=.MySql. full
 # suite: part=sql-sink/mariadb skip=.Postgres. full

@@ -4,7 +4,7 @@
 //! The records delivered across all restarts must equal each redo thread's committed changes, in
 //! order. Only unacknowledged records may be repeated.
 
-// suite: processes=1 timeout=3600 skip=::replay_and_snapshot,::parallel_snapshot_plus,::wire::
+// suite: processes=2 timeout=3600 skip=::replay_and_snapshot,::parallel_snapshot_plus,::wire::
 // suite: part=replay/driver only=replay_and_snapshot,parallel_snapshot_plus,wire:: full processes=1 timeout=3600
 
 mod cases;
