@@ -154,6 +154,9 @@ class SameBehaviour(CutoverTest):
         source, target = self.pair("mysql", "mysql")
         source.run("CREATE FUNCTION one() RETURNS int DETERMINISTIC RETURN 1")
         self.replicate(source, target)
+        # Only an administrator may then create a function.
+        target.run("SET GLOBAL log_bin_trust_function_creators = 0")
+        self.addCleanup(target.run, "SET GLOBAL log_bin_trust_function_creators = 1")
         user = f"{target.name}_user"
         target.run(f"CREATE USER {user} IDENTIFIED BY '{PASSWORD}'; GRANT ALL ON {target.name}.* TO {user}")
         command = f"highwater cutover {source.url()} {target.url(f'{user}:{PASSWORD}')} --accept privileges"
