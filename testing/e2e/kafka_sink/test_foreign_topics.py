@@ -1,6 +1,7 @@
 """A destination writes no compacted topic that has another producer's records, and none of Highwater's own."""
 
 # suite: full
+# suite: only=later_table_waits system
 
 from testing.e2e.kafka_sink.bus import BusTest, read_topic
 from testing.support.waiting import wait_until

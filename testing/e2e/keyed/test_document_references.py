@@ -1,5 +1,6 @@
 """Documents whose foreign keys name other columns than the key of the records."""
 
+# suite: only=MainPath part=keyed/documents
 # suite: part=keyed/documents full
 
 import json

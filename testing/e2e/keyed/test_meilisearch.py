@@ -1,6 +1,6 @@
 """The shared scenarios on Meilisearch, and its settings and keys."""
 
-# suite: only=MainPath part=keyed/meilisearch
+# suite: only=MainPath,a_renamed_table_keeps_the_settings part=keyed/meilisearch
 # suite: part=keyed/meilisearch full
 
 from testing.e2e.keyed import lifecycle_scenarios, scenarios, search_scenarios

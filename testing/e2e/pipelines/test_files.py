@@ -1,6 +1,6 @@
 """A pipeline file through its life: plan, apply, change, export and delete."""
 
-# suite: full
+# suite: only=the_followed_folder,the_pipeline_of_commands full
 
 import signal
 

@@ -1,6 +1,7 @@
 """A SQL copy changes only the tables that it has claimed, and only its own rows of a merged table."""
 
-# suite: part=sql-sink/claims full
+# suite: part=sql-sink/claims only=Pipelines.test_a_later_table,Merges.test_equal_keys
+# suite: part=sql-sink/claims-all full
 
 import re
 import shlex

@@ -1,5 +1,6 @@
 """A row or schema change that the target rejects stops only its table, which catches up when the cause is gone."""
 
+# suite: part=sql-sink/stopped-table only=Postgres.test_a_check
 # suite: part=sql-sink/stopped-tables full
 
 from testing.e2e.pipelines.shop import ShopTest

@@ -1,5 +1,6 @@
 """Checks that the audit finds the differences that exist, and no others, while the source is written."""
 
+# suite: part=verify only=a_planted_difference
 # suite: part=audit full
 
 import itertools

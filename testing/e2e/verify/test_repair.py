@@ -1,5 +1,6 @@
 """Checks that a repair makes one copy equal, and that no other reader takes its records for changes."""
 
+# suite: part=verify only=only_the_differing_rows
 # suite: part=audit full
 
 import json

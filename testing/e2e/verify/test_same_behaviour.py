@@ -1,5 +1,6 @@
 """Checks that a cut-over without options creates the whole schema, and needs consent for whatever else differs."""
 
+# suite: part=cutover only=in_postgres_without_options
 # suite: part=cutover/same-behaviour full
 
 from testing.e2e.schema.dumps import dump, script
