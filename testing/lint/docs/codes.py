@@ -44,8 +44,6 @@ NOT_CODES = {
     "CARGO_MANIFEST_DIR", "CARGO_PKG_VERSION", "CARGO_BIN_EXE", "NOTIFY_SOCKET", "XDG_STATE_HOME", "DATABASE_URL",
     "SERVICENOW_PASSWORD",
     "MYSQL_PWD", "MYSQL_HOST", "MYSQL_TCP_PORT", "MYSQL_UNIX_PORT", "PGCONNECT_TIMEOUT", "LC_MESSAGES", "SSL_CERT_FILE",
-    # Constants that an attribute of schemars names.
-    "MAX_ENTRIES", "MAX_SIZE",
     # A SASL mechanism.
     "AWS_MSK_IAM",
     # Privileges of MySQL.

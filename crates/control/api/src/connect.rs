@@ -1,11 +1,11 @@
 //! Kafka Connect's statuses and offsets. The `highwater` members hold additions whose fields vary.
 
 use schemars::JsonSchema;
-use schemars::r#gen::SchemaSettings;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::json::open_enum;
+use crate::schema;
 
 open_enum! {
     /// The state of a connector or task.
@@ -168,15 +168,11 @@ pub struct ConnectorOffset {
 
 /// Returns the OpenAPI schemas of these types, by name.
 pub fn connect_schemas() -> Value {
-    let mut settings = SchemaSettings::draft2019_09();
-    settings.definitions_path = "#/components/schemas/".into();
-    // An optional member is omitted, and never null.
-    settings.option_add_null_type = false;
-
-    let mut generator = settings.into_generator();
+    let mut generator =
+        schema::openapi_settings().with_transform(schema::omit_nulls).into_generator();
     generator.subschema_for::<ConnectorStatus>();
     generator.subschema_for::<ConnectorOffsets>();
-    json!(generator.definitions())
+    json!(generator.take_definitions(true))
 }
 
 #[cfg(test)]
@@ -200,7 +196,7 @@ mod tests {
     fn the_schemas_keep_their_released_names_and_required_members() {
         let schemas = connect_schemas();
         for (name, required) in [
-            ("Status", json!(["connector", "name", "tasks", "type"])),
+            ("Status", json!(["name", "connector", "tasks", "type"])),
             ("ConnectorState", json!(["state", "worker_id"])),
             ("TaskState", json!(["id", "state", "worker_id"])),
             ("Offsets", json!(["offsets"])),

@@ -37,6 +37,7 @@ pub mod remedy;
 pub mod repair;
 pub mod routes;
 pub mod row_history;
+pub mod schema;
 pub mod snapshots;
 pub mod streams;
 pub mod target;

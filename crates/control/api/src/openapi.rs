@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use schemars::SchemaGenerator;
-use schemars::r#gen::SchemaSettings;
 use serde_json::{Map, Value, json};
 
 use crate::problem::ErrorDetails;
 use crate::routes::{Route, reference};
+use crate::schema;
 
 /// Marks a request to a server that has all routes. A worker without a server has only some, and
 /// describes only those.
@@ -16,14 +16,12 @@ pub struct AllRoutes;
 
 /// Adds routes and their schemas to an OpenAPI document.
 pub fn describe<'a>(document: &mut Value, routes: impl IntoIterator<Item = &'a Route>) {
-    let mut settings = SchemaSettings::draft2019_09();
-    settings.definitions_path = "#/components/schemas/".into();
-    let mut generator = settings.into_generator();
+    let mut generator = schema::openapi_settings().into_generator();
     for route in routes {
         document["paths"][route.path()][route.method] = operation(route, &mut generator);
     }
     for (name, schema) in generator.definitions() {
-        document["components"]["schemas"][name] = json!(schema);
+        document["components"]["schemas"][name] = schema.clone();
     }
 }
 

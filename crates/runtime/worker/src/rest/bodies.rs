@@ -4,8 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_api::ConnectorStatus;
-use schemars::schema::Schema;
-use schemars::{JsonSchema, SchemaGenerator};
+use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::Serialize;
 use serde_json::{Map, Value};
 

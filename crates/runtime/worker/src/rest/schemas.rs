@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use highwater_api::connect_schemas;
+use highwater_api::schema::{omit_nulls, openapi_settings};
 use schemars::JsonSchema;
-use schemars::r#gen::SchemaSettings;
 use serde_json::{Map, Value, json};
 
 use super::bodies::{
@@ -40,11 +40,7 @@ struct Level {
 
 /// Returns all schemas by name.
 pub(crate) fn all() -> Value {
-    let mut settings = SchemaSettings::draft2019_09();
-    settings.definitions_path = DEFINITIONS_PATH.into();
-    // An optional member is omitted, and never null.
-    settings.option_add_null_type = false;
-    let mut generator = settings.into_generator();
+    let mut generator = openapi_settings().with_transform(omit_nulls).into_generator();
 
     // The generator keeps the definition of each type that it visits, and of the types in it.
     generator.subschema_for::<ErrorBody>();
@@ -71,8 +67,8 @@ pub(crate) fn all() -> Value {
     ];
 
     let mut all = connect_schemas();
-    for (name, schema) in generator.definitions() {
-        all[name] = json!(schema);
+    for (name, schema) in generator.take_definitions(true) {
+        all[name] = schema;
     }
     for (name, schema) in collections {
         all[name] = json!(schema);
@@ -93,7 +89,7 @@ mod tests {
     fn object_schema_requires_its_members_and_forbids_others() {
         let all = all();
         for (name, required) in [
-            ("Health", json!(["message", "status"])),
+            ("Health", json!(["status", "message"])),
             ("NewConnector", json!(["config"])),
             ("WantedOffsets", json!(["offsets"])),
             ("OffsetEntry", json!(["partition"])),

@@ -1,27 +1,27 @@
 //! The constraints for which `schemars` has no attribute.
 
+use std::borrow::Cow;
 use std::marker::PhantomData;
 
-use schemars::schema::{InstanceType, Schema, SchemaObject, SingleOrVec};
-use schemars::visit::{Visitor, visit_schema_object};
-use schemars::{JsonSchema, SchemaGenerator};
+use highwater_api::schema::or_null;
+use schemars::{JsonSchema, Schema, SchemaGenerator};
 
 /// A mapping with at most `LIMIT` entries.
 pub(super) struct AtMost<const LIMIT: usize, T>(PhantomData<T>);
 
 impl<const LIMIT: usize, T: JsonSchema> JsonSchema for AtMost<LIMIT, T> {
-    fn is_referenceable() -> bool {
-        false
+    fn inline_schema() -> bool {
+        true
     }
 
-    fn schema_name() -> String {
-        format!("AtMost_{LIMIT}_{}", T::schema_name())
+    fn schema_name() -> Cow<'static, str> {
+        format!("AtMost_{LIMIT}_{}", T::schema_name()).into()
     }
 
     fn json_schema(generator: &mut SchemaGenerator) -> Schema {
-        let mut schema = generator.subschema_for::<T>().into_object();
-        schema.object().max_properties = Some(LIMIT.try_into().unwrap());
-        Schema::Object(schema)
+        let mut schema = generator.subschema_for::<T>();
+        schema.insert("maxProperties".to_owned(), LIMIT.into());
+        schema
     }
 }
 
@@ -29,18 +29,18 @@ impl<const LIMIT: usize, T: JsonSchema> JsonSchema for AtMost<LIMIT, T> {
 pub(super) struct NonEmpty<T>(PhantomData<T>);
 
 impl<T: JsonSchema> JsonSchema for NonEmpty<T> {
-    fn is_referenceable() -> bool {
-        false
+    fn inline_schema() -> bool {
+        true
     }
 
-    fn schema_name() -> String {
-        format!("NonEmpty_{}", T::schema_name())
+    fn schema_name() -> Cow<'static, str> {
+        format!("NonEmpty_{}", T::schema_name()).into()
     }
 
     fn json_schema(generator: &mut SchemaGenerator) -> Schema {
-        let mut schema = generator.subschema_for::<T>().into_object();
-        schema.object().min_properties = Some(1);
-        Schema::Object(schema)
+        let mut schema = generator.subschema_for::<T>();
+        schema.insert("minProperties".to_owned(), 1.into());
+        schema
     }
 }
 
@@ -48,31 +48,27 @@ impl<T: JsonSchema> JsonSchema for NonEmpty<T> {
 pub(super) struct Nullable<T>(PhantomData<T>);
 
 impl<T: JsonSchema> JsonSchema for Nullable<T> {
-    fn is_referenceable() -> bool {
-        false
+    fn inline_schema() -> bool {
+        true
     }
 
-    fn schema_name() -> String {
-        format!("Nullable_{}", T::schema_name())
+    fn schema_name() -> Cow<'static, str> {
+        format!("Nullable_{}", T::schema_name()).into()
     }
 
     fn json_schema(generator: &mut SchemaGenerator) -> Schema {
-        let mut schema = generator.subschema_for::<T>().into_object();
-        let Some(SingleOrVec::Single(kind)) = schema.instance_type.take() else {
-            panic!("{} must have one type", T::schema_name())
-        };
-        schema.instance_type = Some(vec![*kind, InstanceType::Null].into());
-        Schema::Object(schema)
+        or_null(generator.subschema_for::<T>())
     }
 }
 
-/// Removes formats such as `uint32`, which a strict validator rejects as unknown.
-#[derive(Clone, Debug)]
-pub(super) struct WithoutFormats;
+/// Removes a format such as `uint32`, which a strict validator rejects as unknown.
+pub(super) fn remove_format(schema: &mut Schema) {
+    schema.remove("format");
+}
 
-impl Visitor for WithoutFormats {
-    fn visit_schema_object(&mut self, schema: &mut SchemaObject) {
-        schema.format = None;
-        visit_schema_object(self, schema);
+/// Joins the lines of a doc comment, because editors wrap a description themselves.
+pub(super) fn unwrap_description(schema: &mut Schema) {
+    if let Some(serde_json::Value::String(description)) = schema.get_mut("description") {
+        *description = description.replace('\n', " ");
     }
 }

@@ -114,7 +114,7 @@ enum Format {
 #[schemars(deny_unknown_fields)]
 struct Batch {
     /// The most events in one request.
-    #[schemars(range(min = 1, max = "MAX_SIZE"))]
+    #[schemars(range(min = 1, max = MAX_SIZE))]
     size: u32,
     /// The longest time for which an event waits for its batch to fill, such as 200ms or 2s. At
     /// most 60s.
@@ -130,19 +130,11 @@ enum Wait {
 
 // `Details` differs between a column and a JSON field, because only a column can have `fields`.
 #[derive(JsonSchema)]
-#[schemars(untagged, example = "hash_example", example = "null_example")]
+#[schemars(untagged, example = &"hash", example = Value::Null)]
 enum Mask<Details> {
     Word(Constant),
     Null,
     Detailed(NonEmpty<Details>),
-}
-
-fn hash_example() -> &'static str {
-    "hash"
-}
-
-fn null_example() -> Value {
-    Value::Null
 }
 
 #[derive(JsonSchema)]
@@ -158,16 +150,12 @@ enum Constant {
 struct FieldMask {
     constant: Option<Constant>,
     /// A text with one {hash}, or {hash:N} for its first N digits.
-    #[schemars(regex(pattern = r"^[^{}]*\{hash(:[0-9]+)?\}[^{}]*$"), example = "template_example")]
+    #[schemars(regex(pattern = r"^[^{}]*\{hash(:[0-9]+)?\}[^{}]*$"), example = &"{hash}@example.com")]
     template: Option<String>,
     /// Replaces digits by digits and letters by letters.
     hash: Option<HashKind>,
     /// The number of leading characters that hash: shape keeps.
     keep_first: Option<u32>,
-}
-
-fn template_example() -> &'static str {
-    "{hash}@example.com"
 }
 
 #[derive(JsonSchema)]

@@ -11,14 +11,16 @@ mod destination;
 
 use std::collections::BTreeMap;
 
+use highwater_api::schema::omit_nulls;
 use schemars::JsonSchema;
-use schemars::r#gen::SchemaSettings;
+use schemars::generate::SchemaSettings;
+use schemars::transform::RecursiveTransform;
 use serde_json::{Map, Number, Value};
 
 use super::acknowledge::MAX_ENTRIES;
 use super::fields::MAX_DESTINATIONS;
 use super::shape::MAX_RULES;
-use constraints::{AtMost, Nullable, WithoutFormats};
+use constraints::{AtMost, Nullable, remove_format, unwrap_description};
 use destination::Destination;
 
 /// Rules by table or column.
@@ -35,7 +37,7 @@ struct Pipeline {
     /// The destinations by name.
     destinations: Option<Nullable<AtMost<MAX_DESTINATIONS, BTreeMap<String, Destination>>>>,
     /// The warnings that are intended. They stay visible, and do not degrade the pipeline.
-    #[schemars(length(max = "MAX_ENTRIES"))]
+    #[schemars(length(max = MAX_ENTRIES))]
     acknowledge: Option<Vec<Acknowledgement>>,
 }
 
@@ -102,10 +104,12 @@ enum Columns {
 
 /// Returns the text of `schema.json`.
 pub(super) fn derive() -> String {
-    let mut settings = SchemaSettings::draft07().with_visitor(WithoutFormats);
-    settings.inline_subschemas = true;
     // An optional member is omitted. Only a `Nullable` one may be null.
-    settings.option_add_null_type = false;
+    let mut settings = SchemaSettings::draft07()
+        .with_transform(omit_nulls)
+        .with_transform(RecursiveTransform(remove_format))
+        .with_transform(RecursiveTransform(unwrap_description));
+    settings.inline_subschemas = true;
 
     let schema = settings.into_generator().into_root_schema_for::<Pipeline>();
     serde_json::to_string_pretty(&schema).unwrap() + "\n"
