@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, ClassVar
 
-from testing.support.remedy import alternative, missing_from, page_of, steps, unannounced_loss
+from testing.support.remedy import alternative, missing_from, page_of, steps, unannounced_loss, untyped_commands
 from testing.support.server import Server, build
 from testing.support.waiting import wait_until
 
@@ -140,6 +140,7 @@ class PipelineTest(unittest.TestCase):
         self.assertEqual(error["code"], code, error)
         missing = missing_from(page_of(code), error["do"], self.name)
         self.assertEqual(missing, [], f"the page of {code} in errors.toml differs from: {error['do']}")
+        self.assertEqual(untyped_commands(error, self.name), [], error)
         self.assertIsNone(unannounced_loss(code, error["do"]), error["do"])
         return str(error["do"])
 

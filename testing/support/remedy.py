@@ -2,8 +2,9 @@
 
 import re
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from itertools import pairwise
+from typing import Any
 
 from testing.support.paths import REPOSITORY
 
@@ -39,11 +40,15 @@ def steps(text: str, connector: str) -> Iterator[tuple[str, str]]:
             yield found.lastgroup, found[0].strip()
 
 
-def form(command: str) -> set[str]:
-    """Returns what a command changes: its verb, alone and with each key, field or target. Values are left out.
+def untyped_commands(error: Mapping[str, Any], connector: str) -> list[str]:
+    """Returns the commands on a connector that an error has only as text, so that no file's wording replaces them."""
+    typed = [step["text"] for step in error.get("advised", [])]
+    commands = [step for kind, step in steps(error["do"], connector) if kind == "shell"]
+    return [command for command in commands if not any(command.startswith(text) for text in typed)]
 
-    The console has the same rule, and offers a button only for a command whose form is on the error's page.
-    """
+
+def form(command: str) -> set[str]:
+    """Returns what a command changes: its verb, alone and with each key, field or target. Values are left out."""
     words = shlex.split(command)[1:]
     if words[0] == "snapshot":
         return {"snapshot"}

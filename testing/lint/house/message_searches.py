@@ -39,9 +39,9 @@ RENAMING = re.compile(r'"[a-z]+(?:\.[a-z_]+)+"|[^,()]+,\s*"--')
 COMPARISON = re.compile(r" [!=]= ")
 FILTER = re.compile(rf"\|\s*(?:split|replace)\(\s*{LITERAL}")
 MACRO = re.compile(r"\{%-? macro (\w+)")
-# The file that writes and reads the phrases of remedies, and the form in which it defines one.
-PHRASES_FILE = "crates/runtime/connector/src/remedy/steps.rs"
-ENCODING = re.compile(r"fn encoding\(.*?\n    \}", re.S)
+# The file that has the phrases of remedies, and the form in which it defines one.
+PHRASES_FILE = "crates/runtime/connector/src/remedy/phrase.rs"
+ENCODING = re.compile(r"fn text\(.*?\n    \}", re.S)
 # Arguments that depend on no wording: none, a closure, one character, and the placeholder for a connector's name.
 WORDLESS = re.compile(r"[)|']|CONNECTOR_NAME\b")
 

@@ -1,6 +1,6 @@
 """Checks that no message spells out a command or a flag that the user of a pipeline file needs in other terms.
 
-The released errors, findings and holds take their remedy as a string, so the compiler cannot demand a typed step.
+Any string is also a remedy without steps, so the compiler cannot demand a typed step.
 An `Action` or a `Choice` has both wordings, whereas a spelled command may reach a file's user as it is. The keys of
 settings need no rule, because the printer finds them by their released names.
 """

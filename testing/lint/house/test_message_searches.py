@@ -56,7 +56,7 @@ class MessageSearches(unittest.TestCase):
         self.assertRegex(finding, rf"^{path} advice, line 2: searches a message")
 
     def test_a_phrase_of_a_remedy_is_written_only_with_its_constant(self):
-        phrases = {PHRASES_FILE: 'fn encoding(self) {\n    Self::Restart => "restart the task",\n    }'}
+        phrases = {PHRASES_FILE: 'fn text(self) {\n    Self::Restart => "restart the task",\n    }'}
         for code, count in (
             ('"fix it, then restart the \\\n    task"', 1),
             ('"fix it, then {RESTART_TASK}" // or restart the task', 0),

@@ -1,9 +1,9 @@
 //! Settings that the database sources share, such as topic names, routing and skipped operations.
 
-use highwater_connector::remedy::Action;
+use highwater_connector::remedy::{Action, Advice};
 use highwater_connector::{
-    Config, ConfigKey, Importance, KeyType, Retention, Routing, SideTopic, Topics, Writers, keys,
-    schema_topic,
+    Config, ConfigKey, Importance, KeyType, Retention, Routing, SideTopic, Topics, Writers, advice,
+    keys, schema_topic,
 };
 
 use crate::debezium::Options;
@@ -13,13 +13,13 @@ use crate::debezium::Options;
 pub const RECORD_LIMIT: &str = "producer.override.max.request.size";
 
 /// Returns advice on raising the record size limit so that a row of `size` bytes fits into `topic`.
-pub fn raise_record_limit(topic: &str, size: usize) -> String {
+pub fn raise_record_limit(topic: &str, size: usize) -> Advice {
     // The size excludes headers and the batch, and may have been measured before encoding.
     let limit = size + size / 8 + 4_096;
-    format!(
-        "to deliver the row: {raise}; {patch}",
-        raise = Action::set_topic(topic, "max.message.bytes", limit + 1_024),
-        patch = Action::set(RECORD_LIMIT, limit)
+    advice!(
+        "to deliver the row: {}; {}",
+        Action::set_topic(topic, "max.message.bytes", limit + 1_024),
+        Action::set(RECORD_LIMIT, limit)
     )
 }
 

@@ -5,8 +5,8 @@
 
 use std::fmt::{self, Write as _};
 
-use highwater_connector::remedy::Action;
-use highwater_connector::{ConfigKey, Hw, Importance, KeyType, Problem};
+use highwater_connector::remedy::{Action, Advice};
+use highwater_connector::{ConfigKey, Hw, Importance, KeyType, Problem, advice};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
@@ -87,9 +87,9 @@ impl RowId {
     ///
     /// The ID in the text is marked as sensitive row data, because it could be used to confirm a
     /// guess of the row's key.
-    pub fn remedy(&self, code: &str) -> String {
+    pub fn remedy(&self, code: &str) -> Advice {
         let reason = format!("stopped the task with {code}");
-        format!("to skip only this row: {}", Action::Skip { row: self.0.clone(), reason })
+        advice!("to skip only this row: {}", Action::Skip { row: self.0.clone(), reason })
     }
 }
 

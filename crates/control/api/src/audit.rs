@@ -86,4 +86,7 @@ pub struct AuditedTable {
     /// The action that repairs a difference.
     #[serde(rename = "do")]
     pub remedy: Option<String>,
+    /// The commands, statements and phrases in `do`, for Highwater's own clients.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub advised: Vec<serde_json::Value>,
 }

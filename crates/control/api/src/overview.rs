@@ -194,6 +194,11 @@ impl Hold {
     pub fn details(&self) -> HoldDetails {
         HoldDetails::deserialize(&self.0).unwrap_or_default()
     }
+
+    /// Returns all members.
+    pub const fn members(&self) -> &Value {
+        &self.0
+    }
 }
 
 /// The data that a source retains, such as WAL.

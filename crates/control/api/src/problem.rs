@@ -38,6 +38,11 @@ impl ErrorObject {
     pub fn details(&self) -> ErrorDetails {
         ErrorDetails::deserialize(&self.0).unwrap_or_default()
     }
+
+    /// Returns all members.
+    pub const fn members(&self) -> &Value {
+        &self.0
+    }
 }
 
 /// The members that errors have in common. An error can have more.

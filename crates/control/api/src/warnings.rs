@@ -59,6 +59,9 @@ pub fn has_occurrences(code: &str) -> bool {
 pub struct WarningDetails {
     /// The problem, usually with its remedy.
     pub text: String,
+    /// The commands, statements and phrases in `text`, for Highwater's own clients.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub advised: Vec<serde_json::Value>,
     /// The error code. `CONNECTOR_WARNING` if the connector does not report one.
     pub code: Option<String>,
     /// The tables or settings that it is about, or else the connector or stream.

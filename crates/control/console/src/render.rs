@@ -8,6 +8,7 @@ use axum::http::{StatusCode, header};
 use axum::response::{Html, IntoResponse, Response};
 use highwater_pipeline_traits::text::is_hidden;
 use include_dir::{Dir, include_dir};
+use minijinja::value::ValueKind;
 use minijinja::{AutoEscape, Environment, UndefinedBehavior, Value, escape_formatter};
 use serde_json::Value as Json;
 
@@ -70,6 +71,21 @@ pub(super) fn value(json: &Json) -> Value {
         Json::Object(members) => {
             Value::from_pairs(members.iter().map(|(key, it)| (key, value(it))))
         }
+    }
+}
+
+/// Converts a template's value back. Numbers become null.
+pub(super) fn json_of(value: &Value) -> Json {
+    let items = || value.try_iter().into_iter().flatten();
+    match value.kind() {
+        ValueKind::Bool => value.is_true().into(),
+        ValueKind::Seq | ValueKind::Iterable => items().map(|item| json_of(&item)).collect(),
+        ValueKind::Map => {
+            let member =
+                |key: Value| (key.to_string(), json_of(&value.get_item(&key).unwrap_or_default()));
+            items().map(member).collect()
+        }
+        _ => value.as_str().into(),
     }
 }
 

@@ -264,7 +264,7 @@ impl Visit {
     pub(super) fn decode<T: DeserializeOwned>(&self, answer: &Value) -> Result<T, Failure> {
         decode(answer).map_err(|it| Failure {
             status: StatusCode::BAD_GATEWAY,
-            error: json!({ "code": it.code, "what": it.what, "do": it.remedy }),
+            error: it.remedy.set_in(json!({ "code": it.code, "what": it.what })),
             frame: Arc::clone(&self.frame),
         })
     }

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use highwater_api::health::KafkaAddress;
+use highwater_connector::advice;
 use highwater_kafka_client::{
     Admin, Bootstrap, ErrorCode, KafkaError, OffsetSpec, PartitionDescription, Reader,
     ReaderSettings, Sasl, Security,
@@ -59,8 +60,9 @@ impl Cluster {
 /// Returns the error for a topic that does not exist.
 pub fn topic_missing(topic: &str, bootstrap: &Bootstrap) -> CommandError {
     let what = format!("topic {topic} does not exist at {bootstrap}");
-    CommandError::unchanged(Exit::NotFound, "TOPIC_NOT_FOUND", what)
-        .remedy("highwater topic list --internal shows the existing topics")
+    CommandError::unchanged(Exit::NotFound, "TOPIC_NOT_FOUND", what).remedy(advice!(
+        "<command>highwater topic list --internal</command> shows the existing topics"
+    ))
 }
 
 /// Converts the error of a Kafka request into a command error that tells the user that nothing was
@@ -177,7 +179,7 @@ pub fn bootstrap(
                 format!("{}: {error}", path.display()),
             )
             .remedy(
-                "correct the file; highwater explain KAFKA_CONFIG_INVALID shows a complete example",
+                advice!("correct the file; <command>highwater explain KAFKA_CONFIG_INVALID</command> shows a complete example"),
             )
         })?;
     Ok(bootstrap.with(security))
@@ -235,7 +237,7 @@ pub async fn of_server(api: &dyn Server, config: Option<&Path>) -> Result<Cluste
     let ask = async |path| {
         let answer = api.get(path).await;
         answer.map_err(|error| {
-            let remedy = format!("{}; or {bootstrap_remedy}", error.remedy);
+            let remedy = advice!("{}; or {bootstrap_remedy}", error.remedy);
             error.remedy(remedy)
         })
     };

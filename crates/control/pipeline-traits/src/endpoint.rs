@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use highwater_connector::advice;
 use highwater_database::postgres::{SchemaChoice, SchemaParameter};
 use highwater_database::{
     Address, ConnectionSettings, DatabaseUrl, IAM_KEYS, IAM_REMEDY, WritableSession,
@@ -153,7 +154,7 @@ impl Endpoint {
         {
             // The server's own connections may fare differently.
             let scope = if operator.is_local() { "for this command, " } else { "" };
-            operator.warn(&format!("{scope}{}; {}", finding.what, finding.remedy));
+            operator.advise(&advice!("{scope}{}; {}", finding.what, finding.remedy));
         }
     }
 

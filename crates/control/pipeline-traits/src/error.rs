@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use highwater_connector::remedy::{Advice, ToAdvice as _};
 use highwater_connector::{Problem, mask_url_passwords};
 use highwater_verify::{Cause, Error};
 use serde::Serialize;
@@ -42,8 +43,8 @@ pub struct CommandError {
     /// The data that is safe.
     pub kept: String,
     /// The remedy, as the command line prints it.
-    #[serde(rename = "do")]
-    pub remedy: String,
+    #[serde(flatten)]
+    pub remedy: Advice,
     /// The facts for decisions.
     #[serde(skip)]
     pub details: Box<Details>,
@@ -78,7 +79,7 @@ impl CommandError {
             code: code.to_owned(),
             what: mask_url_passwords(&what.into()),
             kept: String::new(),
-            remedy: String::new(),
+            remedy: Advice::default(),
             details: Box::default(),
         }
     }
@@ -93,7 +94,7 @@ impl CommandError {
     /// Replaces the remedy.
     pub fn remedy(mut self, remedy: impl Into<Remedy>) -> Self {
         self.details.remedy = remedy.into().map(mask_url_passwords);
-        self.remedy = self.details.remedy.to_string();
+        self.remedy = self.details.remedy.to_advice();
         self
     }
 
@@ -158,7 +159,7 @@ impl CommandError {
     /// Returns the error as it is printed.
     pub fn text(&self) -> String {
         let mut text = format!("error {}: {}", self.code, self.what);
-        for (label, part) in [("kept", &self.kept), ("do", &self.remedy)] {
+        for (label, part) in [("kept", self.kept.as_str()), ("do", &self.remedy)] {
             if !part.is_empty() {
                 text.push_str(&format!("\n  {label:<5} {part}"));
             }

@@ -6,6 +6,9 @@
 
 use std::collections::BTreeMap;
 
+use highwater_connector::advice;
+use highwater_connector::remedy::Advice;
+
 use crate::error::CommandError;
 use crate::text::{safe, shell_word};
 
@@ -26,9 +29,9 @@ pub struct InPlaceChange {
 
 impl InPlaceChange {
     /// Returns the remedy that ends with `command`, which makes the change.
-    pub fn remedy(&self, command: &str) -> String {
+    pub fn remedy(&self, command: &str) -> Advice {
         let first = self.prerequisite.as_ref().map(|it| format!("{it} && ")).unwrap_or_default();
-        safe(format!("{} run: {first}{command}", self.advice))
+        advice!("{} run: <command>{first}{command}</command>", self.advice).map(|text| safe(text))
     }
 
     /// Attaches the change to a refusal, with the remedy for a pipeline that has no file.

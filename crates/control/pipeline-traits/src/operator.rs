@@ -1,6 +1,7 @@
 //! The person or program for whom an operation runs. Operations neither print nor read the
 //! process's environment.
 
+use highwater_connector::remedy::Advice;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -17,6 +18,8 @@ pub enum Event<'a> {
     Detail(&'a str),
     /// A problem that does not stop the operation.
     Warning(&'a str),
+    /// The steps in the next warning, from which a printer can reword it.
+    Steps(&'a Advice),
     /// The findings of the source's checks.
     Findings(&'a [Value]),
     /// Locks or load delayed the source's checks, so they have not passed.
@@ -68,7 +71,10 @@ impl Event<'_> {
                 format!("{}\nFor the source, {}\n", error.what, error.remedy)
             }
             Self::StepDone { step, result } => format!("{step:<14} {}", safe(result)),
-            Self::Findings(_) | Self::WebhookTested { .. } | Self::SigningSecret(_) => return None,
+            Self::Steps(_)
+            | Self::Findings(_)
+            | Self::WebhookTested { .. }
+            | Self::SigningSecret(_) => return None,
         };
         let is_warning = !matches!(self, Self::Note(_) | Self::Detail(_) | Self::StepDone { .. });
         Some(Message { is_warning, text })
@@ -94,7 +100,7 @@ pub trait Operator {
 
     /// Returns advice in the operator's terms, for a message. The default is a command's.
     fn wording(&self, advice: Remedy) -> String {
-        advice.command
+        advice.command.to_string()
     }
 
     /// Returns one of the operator's environment variables, unless it is empty.
@@ -140,6 +146,12 @@ pub trait Operator {
     /// Reports a problem that does not stop the operation.
     fn warn(&self, text: &str) {
         self.report(Event::Warning(text));
+    }
+
+    /// Reports such a problem with its remedy.
+    fn advise(&self, advice: &Advice) {
+        self.report(Event::Steps(advice));
+        self.warn(advice);
     }
 }
 

@@ -1,6 +1,7 @@
 //! The snapshots that commands request by themselves, and their error if a sink then keeps rows.
 
 use highwater_api::snapshots::SnapshotCause;
+use highwater_connector::advice;
 use highwater_connector::remedy::Action;
 use serde_json::json;
 
@@ -29,8 +30,8 @@ pub fn kept_rows_error(names: Connectors<'_>, table: &str) -> CommandError {
         "the copy of {table} keeps rows that the source did not deliver, because they may exist \
          nowhere else"
     );
-    let remedy = format!(
-        "while the pipeline runs, highwater pipeline repair {} shows them, and asks before it \
+    let remedy = advice!(
+        "while the pipeline runs, <command>highwater pipeline repair {}</command> shows them, and asks before it \
          removes any; {} has the cause",
         shell_word(names.source),
         Action::Show.of(names.sink)

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use highwater_connector::remedy::{Advice, AdviceStep, ToAdvice};
+
 pub use crate::choice::Choice;
 
 /// A step that the users of a command, a file and a form take differently. It displays as the
@@ -39,11 +41,11 @@ impl fmt::Display for Step {
 #[derive(Clone, Debug, Default)]
 pub struct Remedy {
     /// The sentence for the command line.
-    pub command: String,
+    pub command: Advice,
     /// The sentence for the user of a pipeline file.
-    pub file: String,
+    pub file: Advice,
     /// The sentence for a form.
-    pub form: String,
+    pub form: Advice,
     /// The lines of SQL to which the sentence refers.
     pub sql: Vec<String>,
 }
@@ -58,13 +60,13 @@ macro_rules! remedy {
 
 impl Remedy {
     /// Creates a remedy from its wordings for a command and a form. A file gets the command's.
-    pub fn either(command: impl Into<String>, form: impl Into<String>) -> Self {
+    pub fn either(command: impl Into<Advice>, form: impl Into<Advice>) -> Self {
         let command = command.into();
         Self { file: command.clone(), command, form: form.into(), sql: Vec::new() }
     }
 
     /// Replaces the wording for a file.
-    pub fn in_file(self, file: impl Into<String>) -> Self {
+    pub fn in_file(self, file: impl Into<Advice>) -> Self {
         Self { file: file.into(), ..self }
     }
 
@@ -93,9 +95,16 @@ impl Remedy {
 
     /// Passes every text through `edit`, for example to remove secrets.
     pub fn map(&self, edit: impl Fn(&str) -> String) -> Self {
-        Self::either(edit(&self.command), edit(&self.form))
-            .in_file(edit(&self.file))
+        Self::either(self.command.map(&edit), self.form.map(&edit))
+            .in_file(self.file.map(&edit))
             .with_sql(self.sql.iter().map(|line| edit(line)))
+    }
+
+    /// Adds the steps that the error's cause contains.
+    pub fn noting(self, steps: &[AdviceStep]) -> Self {
+        let [command, file, form] =
+            [self.command, self.file, self.form].map(|it| it.noting(steps.iter().cloned()));
+        Self { command, file, form, sql: self.sql }
     }
 }
 
@@ -105,19 +114,26 @@ impl From<Step> for Remedy {
     }
 }
 
-impl<T: AsRef<str>> From<T> for Remedy {
-    fn from(text: T) -> Self {
-        Self::either(text.as_ref(), text.as_ref())
+impl<T: Into<Advice>> From<T> for Remedy {
+    fn from(advice: T) -> Self {
+        let advice = advice.into();
+        Self::either(&advice, &advice)
+    }
+}
+
+impl ToAdvice for Remedy {
+    fn to_advice(&self) -> Advice {
+        let mut advice = self.command.clone();
+        if !self.sql.is_empty() {
+            advice += "\n";
+        }
+        self.sql.iter().fold(advice, |advice, line| advice.then("\n    ").then(Advice::sql(line)))
     }
 }
 
 impl fmt::Display for Remedy {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(&self.command)?;
-        if !self.sql.is_empty() {
-            writeln!(formatter)?;
-        }
-        self.sql.iter().try_for_each(|line| write!(formatter, "\n    {line}"))
+        self.to_advice().fmt(formatter)
     }
 }
 

@@ -5,6 +5,7 @@
 use highwater_api::overview::ConnectorKind;
 use highwater_api::snapshots::StaleTable;
 use highwater_api::{ConnectorState, Received};
+use highwater_connector::remedy::Advice;
 use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
 
@@ -137,8 +138,17 @@ pub struct ReportedError {
     /// The action to take.
     #[serde(rename = "do")]
     pub remedy: Option<String>,
+    #[serde(default)]
+    advised: Vec<Value>,
     /// The time at which it began to block the task.
     pub since: Option<String>,
+}
+
+impl ReportedError {
+    /// Returns the remedy with its steps.
+    pub fn advice(&self) -> Advice {
+        Advice::received(self.remedy.clone().unwrap_or_default(), &self.advised)
+    }
 }
 
 /// The transaction log, such as WAL, that a source database retains for a connector.

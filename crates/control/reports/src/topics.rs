@@ -19,7 +19,7 @@ use highwater_api::topics::{
 use highwater_cdc::decode::{ChangeEvent, Image, key_columns};
 use highwater_cdc::schema::LogicalType;
 use highwater_cdc::schema::described_types::DescribedTypes;
-use highwater_connector::TableDescription;
+use highwater_connector::{TableDescription, advice};
 use highwater_kafka_client::{Bootstrap, ErrorCode, OffsetSpec, ReadRecord};
 use highwater_pipeline_traits::cluster::Cluster;
 use highwater_pipeline_traits::error::{CommandError, Exit};
@@ -144,7 +144,7 @@ async fn read(
     let partitions = partitions.ok_or_else(|| {
         let what = format!("topic {topic} does not exist");
         CommandError::unchanged(Exit::NotFound, "TOPIC_NOT_FOUND", what)
-            .remedy("highwater topic list")
+            .remedy(advice!("<command>highwater topic list</command>"))
     })?;
     let filled =
         if partitions.len() > 1 { filled_partitions(cluster, topic).await } else { Vec::new() };
@@ -152,7 +152,7 @@ async fn read(
     if partitions.iter().all(|it| it.index != *partition) {
         let what = format!("topic {topic} has no partition {partition}");
         return Err(CommandError::unchanged(Exit::NotFound, "PARTITION_NOT_FOUND", what)
-            .remedy(format!("highwater topic show {topic}")));
+            .remedy(advice!("<command>highwater topic show {topic}</command>")));
     }
 
     let offset_at = async |spec| {

@@ -3,9 +3,9 @@
 
 use highwater_cdc::decode::key_columns;
 use highwater_cdc::source::CodedWarning;
-use highwater_connector::remedy::{Action, RESTART_CONNECTOR};
+use highwater_connector::remedy::{Action, Advice, RESTART_CONNECTOR};
 use highwater_connector::text::row_data;
-use highwater_connector::{ConnectorError, ErrorKind, LogRecord, Problem};
+use highwater_connector::{ConnectorError, ErrorKind, LogRecord, Problem, advice};
 use highwater_net::http::StatusCode;
 
 use crate::encode::decode;
@@ -54,7 +54,7 @@ pub(crate) fn refused(origin: &str, status: StatusCode) -> ConnectorError {
         401 | 403 => format!("correct {SECRETS}, or the credentials in http.headers.* or {URL}"),
         _ => format!("correct {URL}"),
     };
-    let remedy = format!(
+    let remedy = advice!(
         "{fix}; or fix the receiver and {RESTART_CONNECTOR}; or add {} to {RETRIED}",
         status.as_u16()
     );
@@ -71,15 +71,15 @@ pub(crate) fn rejects_all(origin: &str, status: StatusCode, count: u64) -> Conne
          not in the records",
         status_text(status)
     );
-    let remedy = format!(
+    let remedy = advice!(
         "correct {SECRETS} or http.headers.*; or fix the receiver and {RESTART_CONNECTOR}; or \
-         keep skipping records: {patch}",
-        patch = Action::set(MAX_REJECTIONS, "-1")
+         keep skipping records: {}",
+        Action::set(MAX_REJECTIONS, "-1")
     );
     stopped(what, remedy).keeping("all records that were not skipped before the webhook stopped")
 }
 
-fn stopped(what: String, remedy: String) -> ConnectorError {
+fn stopped(what: String, remedy: Advice) -> ConnectorError {
     ConnectorError::stop("HTTP_SINK_REFUSED", ErrorKind::Sink, what, remedy).keeping(KEPT)
 }
 
@@ -97,10 +97,10 @@ pub(crate) fn describe(record: &LogRecord) -> String {
 
 pub(crate) fn bad_record(record: &LogRecord, why: &str) -> ConnectorError {
     let what = format!("{} {why}", describe(record));
-    let remedy = format!(
+    let remedy = advice!(
         "make the receiver accept the record and {RESTART_CONNECTOR}; or move such records to a \
-         dead-letter topic: {patch}",
-        patch = Action::set_all(&[
+         dead-letter topic: {}",
+        Action::set_all(&[
             ("errors.tolerance", "all"),
             ("errors.deadletterqueue.topic.name", "http-dead-letters")
         ])
@@ -129,11 +129,11 @@ pub(crate) fn deletes_collection(
          collection",
         settings.origin
     );
-    let remedy = format!(
-        "put the key into the path: {with_key}; or, if the receiver finds the row in the body, allow \
-         the request: {allow}",
-        with_key = Action::set(DELETE_PATH, settings.deletes.path_with_key(key_columns)),
-        allow = Action::set(DELETE_METHOD, "DELETE")
+    let remedy = advice!(
+        "put the key into the path: {}; or, if the receiver finds the row in the body, allow \
+         the request: {}",
+        Action::set(DELETE_PATH, settings.deletes.path_with_key(key_columns)),
+        Action::set(DELETE_METHOD, "DELETE")
     );
     ConnectorError::stop("WEBHOOK_DELETES_COLLECTION", ErrorKind::Configuration, what, remedy)
         .keeping(KEPT)

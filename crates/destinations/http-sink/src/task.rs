@@ -293,7 +293,7 @@ impl SinkTask for HttpTask {
         {
             warning.report(&mut facts);
         }
-        let drift: Vec<_> = self.encoder.drift.warnings.iter().map(String::as_str).collect();
+        let drift: Vec<_> = self.encoder.drift.warnings.iter().map(|it| it.as_str()).collect();
         facts.extend((!drift.is_empty()).then(|| ("receiver_differs", drift.join("; "))));
         let missed: Vec<_> = self.encoder.missed.warnings.keys().map(String::as_str).collect();
         facts.extend((!missed.is_empty()).then(|| ("missed_changes", missed.join("; "))));

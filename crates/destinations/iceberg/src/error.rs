@@ -3,7 +3,7 @@
 use std::{fmt, io};
 
 use highwater_connector::remedy::RESTART;
-use highwater_connector::{ConnectorError, DataError, ErrorKind};
+use highwater_connector::{ConnectorError, DataError, ErrorKind, advice};
 use highwater_net::http::causes;
 use parquet::errors::ParquetError;
 
@@ -119,7 +119,7 @@ impl From<Error> for ParquetError {
 impl From<Error> for ConnectorError {
     fn from(error: Error) -> Self {
         let stop = |code, what: String, fix: &str| {
-            let remedy = format!("{fix}, then run: {RESTART}");
+            let remedy = advice!("{fix}, then run: {RESTART}");
             Self::stop(code, ErrorKind::Sink, what, remedy)
         };
         let error = match error {

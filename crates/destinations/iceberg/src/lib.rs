@@ -39,7 +39,8 @@ mod sink;
 mod storage;
 mod table;
 
-pub use catalog::{Allowed, EnvironmentSetting, TargetUrl};
+pub use catalog::Allowed;
+pub(crate) use catalog::TargetUrl;
 pub use connector::IcebergSink;
 #[cfg(any(test, feature = "fuzz"))]
 pub use format::fuzz;

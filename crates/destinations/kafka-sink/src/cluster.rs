@@ -80,7 +80,7 @@ pub(crate) enum TopicRights {
 
 fn missing_right(topic: &str) -> ConnectorError {
     let what = format!("the login lacks a right to topic {topic}");
-    let remedy = "grant Read and Write on the topic".to_owned();
+    let remedy = "grant Read and Write on the topic".into();
     ConnectorError { remedy, ..CODES.interrupted(what) }
 }
 
@@ -242,7 +242,7 @@ impl TargetCluster {
 
         let mut error =
             CODES.interrupted(format!("an open transaction blocks the reading of topic {topic}"));
-        error.remedy = "wait until its producer or its timeout ends the transaction".to_owned();
+        error.remedy = "wait until its producer or its timeout ends the transaction".into();
         Err(error)
     }
 

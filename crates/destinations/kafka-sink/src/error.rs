@@ -1,7 +1,7 @@
 //! The sink's errors.
 
 use highwater_connector::remedy::RESTART_CONNECTOR;
-use highwater_connector::{ConnectorError, ErrorKind, Problem};
+use highwater_connector::{ConnectorError, ErrorKind, Problem, advice};
 use highwater_kafka_client::{ErrorCode, KafkaError};
 use highwater_sink_task::ErrorCodes;
 
@@ -18,7 +18,7 @@ pub(crate) const CODES: ErrorCodes =
 /// Converts an error of the target cluster. All are retried, because its administrator can remove
 /// the cause without access to Highwater.
 pub(crate) fn cluster_error(cause: KafkaError) -> ConnectorError {
-    ConnectorError { remedy: remedy_for(&cause), ..CODES.interrupted(cause.to_string()) }
+    ConnectorError { remedy: remedy_for(&cause).into(), ..CODES.interrupted(cause.to_string()) }
 }
 
 fn remedy_for(cause: &KafkaError) -> String {
@@ -54,7 +54,7 @@ fn remedy_for(cause: &KafkaError) -> String {
 
 /// Returns the error for one change, to which `errors.tolerance` applies.
 pub(crate) fn bad_record(what: String, remedy: &str) -> ConnectorError {
-    let remedy = format!("{remedy}, then {RESTART_CONNECTOR}");
+    let remedy = advice!("{remedy}, then {RESTART_CONNECTOR}");
     ConnectorError::stop("KAFKA_SINK_RECORD_REJECTED", ErrorKind::Data, what, remedy).keeping(KEPT)
 }
 
@@ -71,7 +71,7 @@ pub(crate) fn invalid_setting(Problem { key, message }: Problem) -> ConnectorErr
 /// Adds the restart step to a topic error's remedy. A plan reports the same error without that step.
 pub(crate) fn for_task(mut error: ConnectorError) -> ConnectorError {
     if error.code == TOPIC_REJECTED {
-        error.remedy += &format!(", then {RESTART_CONNECTOR}");
+        error.remedy += advice!(", then {RESTART_CONNECTOR}");
     }
     error
 }

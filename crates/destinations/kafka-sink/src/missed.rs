@@ -32,7 +32,7 @@ impl MissedChanges {
     }
 
     /// Adds a warning. Its text must have no semicolon, which separates the texts in `missed_changes`.
-    pub(crate) fn add(&mut self, CodedWarning { code, subjects, text }: CodedWarning) {
+    pub(crate) fn add(&mut self, CodedWarning { code, subjects, text, .. }: CodedWarning) {
         if self.0.len() < MAX_WARNINGS || self.0.contains_key(&text) {
             self.0.insert(text, Occurrence { code, subjects });
         } else {

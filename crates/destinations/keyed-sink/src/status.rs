@@ -8,8 +8,8 @@
 use std::collections::BTreeMap;
 
 use highwater_cdc::source::{CodedWarning, warning_code};
-use highwater_connector::Fact;
-use highwater_connector::remedy::{Action, DISCARDS};
+use highwater_connector::remedy::{Action, Advice, DISCARDS};
+use highwater_connector::{Fact, advice};
 use highwater_sink_task::{KeptRows, SWEPT_ROWS_FACT, kept_rows_facts};
 
 use crate::state::{CopyState, Defect};
@@ -87,12 +87,13 @@ impl<'a> CopyStatus<'a> {
     /// Reports a copy's defect without listing its table. `copy` names the copy, as in "topic orders".
     pub fn warn_about_defect(&mut self, copy: &str, table: &str, state: &CopyState) {
         let statement = self.whole_row_statements.get(table).map(String::as_str);
-        let Some(mut warning) = defect_warning(copy, table, state, statement) else { return };
+        let Some(warning) = defect_warning(copy, table, state, statement) else { return };
+        let mut warning = Advice::from(warning);
         if let Some(pipeline) = self.pipeline
             && state.lasting_defect().is_some_and(|defect| defect != Defect::Replaced)
         {
             // `DISCARDS` is the clause that a snapshot removes the rows that only a copy has.
-            warning = format!("{warning}, {DISCARDS}: {}", Action::snapshot(table).of(pipeline));
+            warning = advice!("{warning}, {DISCARDS}: {}", Action::snapshot(table).of(pipeline));
         }
         self.warn(warning_code::COPY_INCOMPLETE, table, warning);
     }
@@ -117,7 +118,7 @@ impl<'a> CopyStatus<'a> {
     }
 
     /// Adds a warning of the sink's own.
-    pub fn warn(&mut self, code: &str, subject: &str, text: String) {
+    pub fn warn(&mut self, code: &str, subject: &str, text: impl Into<Advice>) {
         self.warnings.push(CodedWarning::new(code, [subject], text));
     }
 

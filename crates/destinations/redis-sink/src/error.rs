@@ -18,7 +18,7 @@ const SERVER_UNSUITABLE: &str = "REDIS_SERVER_UNSUITABLE";
 
 fn retried(code: &'static str, what: impl Into<String>, remedy: &str) -> ConnectorError {
     let error = ConnectorError::again(code, ErrorKind::Sink, what).keeping(KEPT);
-    ConnectorError { remedy: remedy.to_owned(), ..error }
+    ConnectorError { remedy: remedy.into(), ..error }
 }
 
 /// Returns the error for a connection that failed or timed out.
@@ -26,7 +26,7 @@ pub(crate) fn connection_failed(address: &str, cause: &str) -> ConnectorError {
     let remedy = "check that the server is running, and that the URL begins with rediss:// \
                   exactly if its port uses TLS";
     let what = format!("the connection to Redis at {address} failed: {cause}");
-    ConnectorError { remedy: remedy.to_owned(), ..CODES.interrupted(what) }
+    ConnectorError { remedy: remedy.into(), ..CODES.interrupted(what) }
 }
 
 pub(crate) fn login_rejected() -> ConnectorError {

@@ -4,8 +4,8 @@ use std::fmt;
 use std::ops::{Deref, DerefMut};
 
 use highwater_cdc::apply::PositionLost;
-use highwater_connector::remedy::RESTART;
-use highwater_connector::{ConnectorError, ErrorKind};
+use highwater_connector::remedy::{Advice, RESTART};
+use highwater_connector::{ConnectorError, ErrorKind, advice};
 use highwater_sink_task::ErrorCodes;
 
 /// The sink's stable error codes. `highwater explain CODE` describes each one.
@@ -17,8 +17,8 @@ pub mod code {
     pub const LOGIN: &str = "SQL_SINK_LOGIN_REFUSED";
     pub const URL_AMBIGUOUS: &str = "SQL_SINK_URL_AMBIGUOUS";
     pub const TABLE: &str = "SQL_SINK_TABLE";
-    pub const RECORD: &str = "SQL_SINK_RECORD";
-    pub const POSITION_LOST: &str = "SQL_SINK_POSITION_LOST";
+    pub(crate) const RECORD: &str = "SQL_SINK_RECORD";
+    pub(super) const POSITION_LOST: &str = "SQL_SINK_POSITION_LOST";
 }
 
 pub(crate) type Result<T, E = SinkError> = std::result::Result<T, E>;
@@ -90,8 +90,8 @@ impl SinkError {
         Self { constraint: name.map(str::to_owned), ..self }
     }
 
-    pub(crate) fn with_remedy(mut self, remedy: String) -> Self {
-        self.remedy = remedy;
+    pub(crate) fn with_remedy(mut self, remedy: impl Into<Advice>) -> Self {
+        self.remedy = remedy.into();
         self
     }
 }
@@ -140,7 +140,7 @@ pub(crate) const ERRORS: ErrorCodes = ErrorCodes::new(code::INTERRUPTED, code::P
 pub(crate) fn stop(
     code: &'static str,
     what: impl Into<String>,
-    remedy: impl Into<String>,
+    remedy: impl Into<Advice>,
 ) -> SinkError {
     ConnectorError::stop(code, ErrorKind::Sink, what, remedy).keeping(KEPT).into()
 }
@@ -151,7 +151,7 @@ pub(crate) fn retry(code: &'static str, what: impl Into<String>) -> SinkError {
 
 /// Returns the error for a record that cannot be read or written. `errors.tolerance` applies to it.
 pub(crate) fn bad_record(what: impl Into<String>) -> SinkError {
-    let remedy = format!("fix the target table, then run {RESTART}");
+    let remedy = advice!("fix the target table, then run {RESTART}");
     ConnectorError::stop(code::RECORD, ErrorKind::Data, what, remedy).keeping(KEPT).into()
 }
 

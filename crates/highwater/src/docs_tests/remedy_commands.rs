@@ -1,22 +1,13 @@
 //! Checks that the argument parser accepts the commands that remedies print.
 
 use clap::CommandFactory as _;
-use highwater_connector::remedy::{Action, OffsetEdit, actions, verbs};
+use highwater_connector::remedy::{Action, OffsetEdit};
 use highwater_connector::text::show_row_data;
 
 use crate::cli::args::Cli;
 
 #[test]
-fn every_verb_is_a_command() {
-    let program = Cli::command();
-    for verb in verbs() {
-        let found = verb.split(' ').try_fold(&program, |it, word| it.find_subcommand(word));
-        assert!(found.is_some(), "{verb}");
-    }
-}
-
-#[test]
-fn every_action_is_accepted_and_read_back() {
+fn every_action_is_accepted() {
     let fields = OffsetEdit::default().partition("table", "t").set("lsn", "0/9").remove("state");
     for action in [
         Action::Restart,
@@ -43,6 +34,5 @@ fn every_action_is_accepted_and_read_back() {
         if let Err(error) = Cli::command().try_get_matches_from(command.split(' ')) {
             panic!("{command}: {error}");
         }
-        assert_eq!(actions(&command).collect::<Vec<_>>(), [action]);
     }
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use highwater_access::{Access, AccessError, UsersFile};
-use highwater_connector::{Finding, Severity};
+use highwater_connector::{Finding, Severity, advice};
 use highwater_pipeline_traits::error::CommandError;
 use metrics::{describe_gauge, gauge};
 use tokio::sync::watch;
@@ -70,6 +70,6 @@ impl UserStore {
 
 fn failed(error: &AccessError) -> CommandError {
     CommandError::not_started(error.code(), error.to_string()).remedy(
-        "check the file with highwater user list --users-file FILE, or create it with highwater user add",
+        advice!("check the file with <command>highwater user list --users-file FILE</command>, or create it with highwater user add"),
     )
 }

@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-use crate::text::shell_word;
+use crate::advice;
+use crate::remedy::{Advice, NEXT_STEP, TASK_RETRIES};
 
 /// The component that caused an error.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -34,8 +35,10 @@ pub enum Retry {
 /// with the real name, quoted for the shell.
 pub const CONNECTOR_NAME: &str = "<connector>";
 
-/// The suggested fix (`remedy`) of an error that the worker retries automatically.
-pub const BY_ITSELF: &str = "nothing yet: the task retries automatically";
+/// Returns the remedy of an error that the worker retries automatically.
+pub fn by_itself() -> Advice {
+    advice!("nothing yet: {TASK_RETRIES}")
+}
 
 /// An error with a code, a cause, a note on what is safe, and a remedy (rule U3).
 #[derive(Clone, Debug)]
@@ -53,7 +56,7 @@ pub struct ConnectorError {
     pub kept: String,
     /// The action to take, preferably a command that can be pasted. It may contain
     /// [`CONNECTOR_NAME`].
-    pub remedy: String,
+    pub remedy: Advice,
     /// SQL statements that remove the cause, one per line, if there are any.
     pub sql: Option<Box<str>>,
 }
@@ -64,7 +67,7 @@ impl ConnectorError {
         code: &'static str,
         kind: ErrorKind,
         what: impl Into<String>,
-        remedy: impl Into<String>,
+        remedy: impl Into<Advice>,
     ) -> Self {
         Self {
             code,
@@ -85,7 +88,7 @@ impl ConnectorError {
             retry: Retry::Backoff,
             what: what.into(),
             kept: "the stored position and everything already in the log".to_owned(),
-            remedy: BY_ITSELF.to_owned(),
+            remedy: by_itself(),
             sql: None,
         }
     }
@@ -94,13 +97,19 @@ impl ConnectorError {
     /// `connector`.
     #[must_use]
     pub fn of(mut self, connector: &str) -> Self {
-        self.remedy = self.remedy.replace(CONNECTOR_NAME, &shell_word(connector));
+        self.remedy = self.remedy.of(connector);
         self
     }
 
-    /// Adds the SQL statements that remove the cause. Pass them without final semicolons.
+    /// Adds the SQL statements that remove the cause. Pass them without final semicolons. Where the
+    /// remedy has them, they become its steps.
     #[must_use]
     pub fn fixed_by(mut self, statements: impl IntoIterator<Item = String>) -> Self {
+        let statements: Vec<_> = statements.into_iter().collect();
+        let each = Advice::join(statements.iter().map(Advice::sql), "");
+        let all = Advice::sql(statements.join(NEXT_STEP));
+        self.remedy = self.remedy.noting(each.steps().chain(all.steps()));
+
         let lines: String = statements.into_iter().map(|statement| statement + ";\n").collect();
         self.sql = Some(lines.trim_end().into());
         self

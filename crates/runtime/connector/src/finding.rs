@@ -4,8 +4,8 @@ use std::borrow::Cow;
 
 use serde::Serialize;
 
-use crate::text::shell_word;
-use crate::{CONNECTOR_NAME, ConnectorError};
+use crate::ConnectorError;
+use crate::remedy::Advice;
 
 /// The [`Finding::subject`] with which a source reports that a lock kept its checks from finishing.
 pub const SOURCE_BUSY: &str = "(busy source)";
@@ -37,8 +37,8 @@ pub struct Finding {
     /// The reason that the problem matters.
     pub reason: String,
     /// The action to take, preferably a command that can be pasted.
-    #[serde(rename = "do")]
-    pub remedy: String,
+    #[serde(flatten)]
+    pub remedy: Advice,
     /// SQL statements that fix the problem, one per line, if there are any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sql: Option<Box<str>>,
@@ -51,7 +51,7 @@ impl Finding {
         code: impl Into<Cow<'static, str>>,
         what: impl Into<String>,
         reason: impl Into<String>,
-        remedy: impl Into<String>,
+        remedy: impl Into<Advice>,
     ) -> Self {
         Self {
             code: code.into(),
@@ -78,11 +78,11 @@ impl Finding {
         self
     }
 
-    /// Marks the finding as being about `connector`, and replaces the [`CONNECTOR_NAME`]
+    /// Marks the finding as being about `connector`, and replaces the [`CONNECTOR_NAME`](crate::CONNECTOR_NAME)
     /// placeholder in its suggested fix.
     #[must_use]
     pub fn of(mut self, connector: &str) -> Self {
-        self.remedy = self.remedy.replace(CONNECTOR_NAME, &shell_word(connector));
+        self.remedy = self.remedy.of(connector);
         self.about(format!("connector {connector}"))
     }
 }
@@ -94,13 +94,16 @@ mod tests {
 
     #[test]
     fn error_converts_to_a_finding_about_its_connector() {
-        let remedy = format!("highwater connector restart {CONNECTOR_NAME}");
+        let remedy = crate::remedy::RESTART;
         let error = ConnectorError::stop("X_1", ErrorKind::Source, "it is gone", remedy);
         let finding = Finding::from_error(&error).of("shop");
         assert_eq!((&*finding.code, finding.severity), ("X_1", Severity::Error));
         assert_eq!(finding.subject, "connector shop");
         assert_eq!(finding.remedy, "highwater connector restart shop");
         let json = serde_json::to_value(&finding).unwrap();
-        assert_eq!((&json["severity"], &json["do"]), (&"error".into(), &finding.remedy.into()));
+        assert_eq!(
+            (&json["severity"], &json["do"]),
+            (&"error".into(), &finding.remedy.as_str().into())
+        );
     }
 }

@@ -1,7 +1,6 @@
 //! Resources that a connector retains at its source or uses exclusively.
 
-use crate::CONNECTOR_NAME;
-use crate::text::shell_word;
+use crate::remedy::Advice;
 
 /// A name and a value to show in a connector's status. Numbers and booleans are also given as
 /// strings (rule U1).
@@ -14,8 +13,8 @@ pub struct Hold {
     /// One sentence for the operator that says what the source database retains, how much, and up
     /// to what limit.
     pub says: String,
-    /// The action that an operator should take. It may contain [`CONNECTOR_NAME`].
-    pub remedy: String,
+    /// The action that an operator should take. It may contain [`CONNECTOR_NAME`](crate::CONNECTOR_NAME).
+    pub remedy: Advice,
     /// Instructions for freeing the data manually after the connector is deleted.
     pub by_hand: String,
     /// Whether the situation is urgent, because the retained data endangers the source database or
@@ -27,11 +26,11 @@ pub struct Hold {
 }
 
 impl Hold {
-    /// Replaces the [`CONNECTOR_NAME`] placeholder in the suggested action with the name
+    /// Replaces the [`CONNECTOR_NAME`](crate::CONNECTOR_NAME) placeholder in the suggested action with the name
     /// `connector`.
     #[must_use]
     pub fn of(mut self, connector: &str) -> Self {
-        self.remedy = self.remedy.replace(CONNECTOR_NAME, &shell_word(connector));
+        self.remedy = self.remedy.of(connector);
         self
     }
 }

@@ -63,7 +63,7 @@ mod value_format;
 
 pub use allowed_paths::{AllowedPaths, identity};
 pub use dialect::Dialect;
-pub use error::{BY_ITSELF, CONNECTOR_NAME, ConnectorError, ErrorKind, Retry};
+pub use error::{CONNECTOR_NAME, ConnectorError, ErrorKind, Retry, by_itself};
 pub use feature::{ClassNames, FEATURE_MISSING, Feature, MissingClass, MissingFeature};
 pub use finding::{Finding, SOURCE_BUSY, Severity};
 pub use header::generation::{GENERATION_HEADER, Generation, GenerationMark};

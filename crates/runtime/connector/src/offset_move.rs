@@ -4,14 +4,14 @@ use std::fmt;
 
 use bytes::Bytes;
 
-use crate::remedy::{DISCARDS, OffsetEdit};
-use crate::{ConnectorError, ErrorKind, Hw, OffsetDecision, SourceOffset};
+use crate::remedy::{Advice, DISCARDS, OffsetEdit};
+use crate::{ConnectorError, ErrorKind, Hw, OffsetDecision, SourceOffset, advice};
 
 /// Returns the suggested fix for a connector that cannot resume from its offset: the text `goal`,
 /// followed by a warning and the command that plans a new snapshot.
-pub fn start_over_remedy(goal: &str) -> String {
+pub fn start_over_remedy(goal: &str) -> Advice {
     let plan = OffsetEdit::start_over().action();
-    format!("{goal}, {DISCARDS} (this prints the plan and the command that applies it): {plan}")
+    advice!("{goal}, {DISCARDS} (this prints the plan and the command that applies it): {plan}")
 }
 
 /// The target to which an operator moves a connector's stored offset.
@@ -173,7 +173,7 @@ impl MoveTarget {
     }
 
     /// Returns the error for a target from which the source cannot resume.
-    pub fn refused(what: impl Into<String>, remedy: impl Into<String>) -> ConnectorError {
+    pub fn refused(what: impl Into<String>, remedy: impl Into<Advice>) -> ConnectorError {
         ConnectorError::stop("OFFSET_CHANGE_REFUSED", ErrorKind::Position, what, remedy)
             .keeping("the stored offset; nothing was changed")
     }

@@ -10,6 +10,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 
 use crate::definitions::{Definitions, Detail};
+use crate::remedy::Advice;
 use crate::rows::{ReadContext, RowReader};
 use crate::{
     Claim, Config, ConfigDef, ConnectorError, Fact, Finding, Generation, Hold, Hw, MovePlan,
@@ -281,7 +282,7 @@ pub enum OffsetDecision {
         /// The reason that the offset change was rejected, including the source positions involved.
         what: String,
         /// The action that the operator should take.
-        remedy: String,
+        remedy: Advice,
     },
 }
 

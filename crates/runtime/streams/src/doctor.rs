@@ -3,7 +3,8 @@
 use highwater_api::warnings::Acknowledgement;
 use highwater_cdc::rules::Warning;
 use highwater_cdc::source::CodedWarning;
-use highwater_connector::{Finding, Severity};
+use highwater_connector::remedy::{Action, Advice};
+use highwater_connector::{Finding, Severity, advice};
 
 use crate::api_error::ApiError;
 use crate::service::Service;
@@ -27,14 +28,16 @@ pub(crate) async fn examine(service: &Service, acknowledged: &[Acknowledgement])
                 "trail_missing",
                 format!("the stream reads topic {trail}, which does not exist"),
                 "clients cannot connect to the stream or resume from a saved position",
-                "start the connector that writes the topic; to find it, run: highwater connector list".to_owned(),
+                advice!(
+                    "start the connector that writes the topic; to find it, run: <command>highwater connector list</command>"
+                ),
             ),
             Err(error) => Finding::new(
                 Severity::Error,
                 "log_unavailable",
                 format!("topic {trail} cannot be looked up: {error}"),
                 "clients cannot read the stream until the log is available",
-                "retry in a few seconds: highwater doctor",
+                advice!("retry in a few seconds: {}", Action::Doctor),
             ),
         };
         findings.push(finding.about(format!("stream {}", stream.name)));
@@ -90,9 +93,7 @@ fn findings_for_warnings(stream: &str, mut warnings: Vec<Warning>) -> Vec<Findin
             warnings.iter().filter_map(|warning| warning.sql.as_deref()).collect();
         statements.dedup();
         let sql = (!statements.is_empty()).then(|| statements.join("; ") + ";");
-        let remedy = sql.clone().unwrap_or_else(|| {
-            format!(
-                "highwater stream show {stream} lists the patterns; unless the warning has its own \
+        let remedy = sql.as_ref().map(Advice::sql).unwrap_or_else(|| { advice!( "<command>highwater stream show {stream}</command> lists the patterns; unless the warning has its own \
                  remedy, correct them with highwater stream patch {stream} --set masks=JSON or \
                  --set rules=JSON"
             )

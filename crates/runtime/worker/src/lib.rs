@@ -104,7 +104,7 @@ pub use rest::forward::{Caller, ON_BEHALF_OF};
 pub use secrets::providers::{SecretProviders, read_logins_with};
 pub use status::FileProblem;
 pub use summary::{ConnectorSummary, ConnectorTopics};
-pub use telemetry::loggers::{LogLevel, Logger, Loggers, NoLoggers, ROOT};
+pub use telemetry::loggers::{LogLevel, Logger, Loggers, ROOT};
 pub use trails::metrics::describe_metrics;
 pub use trails::retention::TrailReaders;
 pub use worker::{Worker, WorkerError};

@@ -3,30 +3,30 @@
 use std::io::{Error, ErrorKind as Io};
 use std::path::Path;
 
-use highwater_connector::remedy::OffsetEdit;
-use highwater_connector::remedy::RESTART_CONNECTOR;
-use highwater_connector::{ConnectorError, ErrorKind};
+use highwater_connector::remedy::{Advice, OffsetEdit, RESTART_CONNECTOR};
+use highwater_connector::{ConnectorError, ErrorKind, advice};
 
 /// Converts an I/O error on a file. Permission errors and unsuitable paths stop the task, and other
 /// errors are retried.
 /// `verb` is a past participle, such as "read".
 pub(crate) fn failed(path: &Path, verb: &str, error: &Error) -> ConnectorError {
     let path = path.display();
-    let permanent = |code, remedy: &str| {
+    let permanent = |code, remedy: Advice| {
         let what = format!("{path} cannot be {verb}: {error}");
         ConnectorError::stop(code, ErrorKind::Source, what, remedy)
     };
     match error.kind() {
         Io::PermissionDenied => permanent(
             "FILE_NOT_ALLOWED",
-            &format!(
+            advice!(
                 "add a parent directory of the file to worker.allowed_paths, or give the server's user permission \
                  to open the file, then {RESTART_CONNECTOR}"
             ),
         ),
-        Io::InvalidInput | Io::IsADirectory => {
-            permanent("FILE_UNFIT", "specify a regular file in the connector's configuration")
-        }
+        Io::InvalidInput | Io::IsADirectory => permanent(
+            "FILE_UNFIT",
+            "specify a regular file in the connector's configuration".into(),
+        ),
         _ => ConnectorError::again(
             "FILE_FAILED",
             ErrorKind::Source,
@@ -36,10 +36,10 @@ pub(crate) fn failed(path: &Path, verb: &str, error: &Error) -> ConnectorError {
 }
 
 /// Adds the command that plans a new start. Unlike a snapshot, it removes nothing from a copy.
-fn with_plan(goal: &str) -> String {
+fn with_plan(goal: &str) -> Advice {
     let plan = OffsetEdit::start_over().action();
 
-    format!("{goal} (this prints the plan and the command that applies it): {plan}")
+    advice!("{goal} (this prints the plan and the command that applies it): {plan}")
 }
 
 /// Returns the error for a file that is shorter than the position already read.
@@ -78,7 +78,7 @@ pub(crate) fn too_long(path: &Path, position: u64, key: &str, limit: usize) -> C
             "the line that begins at byte {position} of {} is longer than {key}, which is {limit}",
             path.display()
         ),
-        format!(
+        advice!(
             "raise {key} in the connector's configuration, or correct the file, then {RESTART_CONNECTOR}"
         ),
     )
@@ -93,7 +93,7 @@ pub(crate) fn not_text(path: &Path, position: u64) -> ConnectorError {
             "the line that begins at byte {position} of {} is not valid UTF-8, and may be Windows-1252 or Latin-1",
             path.display()
         ),
-        format!(
+        advice!(
             "correct the file, or skip the line by changing the connector's offset, then {RESTART_CONNECTOR}"
         ),
     )
@@ -108,7 +108,7 @@ pub(crate) fn other_encoding(path: &Path, encoding: &str) -> ConnectorError {
             "{} is encoded as {encoding}, and the file source reads only UTF-8",
             path.display()
         ),
-        format!("convert the file with iconv -f {encoding} -t UTF-8, then {RESTART_CONNECTOR}"),
+        advice!("convert the file with iconv -f {encoding} -t UTF-8, then {RESTART_CONNECTOR}"),
     )
 }
 
@@ -128,7 +128,7 @@ pub(crate) fn removed(path: &Path) -> ConnectorError {
         "FILE_REMOVED",
         ErrorKind::Source,
         format!("{} was deleted while the connector was writing to it", path.display()),
-        format!(
+        advice!(
             "{RESTART_CONNECTOR}: it recreates the file and rewrites the records that were not yet synced; \
              records that were already synced were lost with the file"
         ),
@@ -142,7 +142,7 @@ pub(crate) fn not_durable(path: &Path, error: &Error) -> ConnectorError {
         "FILE_NOT_DURABLE",
         ErrorKind::Source,
         format!("could not sync {} to disk: {error}", path.display()),
-        format!(
+        advice!(
             "check that the disk is healthy and has free space, then {RESTART_CONNECTOR}: it rewrites the \
              records that were not synced"
         ),
@@ -155,6 +155,6 @@ pub(crate) fn not_a_line(place: &str, why: &str) -> ConnectorError {
         "FILE_RECORD_UNREADABLE",
         ErrorKind::Data,
         format!("the value of record {place} cannot be written as a line: {why}"),
-        format!("set a value.converter that can read the topic, then {RESTART_CONNECTOR}"),
+        advice!("set a value.converter that can read the topic, then {RESTART_CONNECTOR}"),
     )
 }

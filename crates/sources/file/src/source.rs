@@ -183,7 +183,7 @@ impl SourceConnector for FileSourceConnector {
     ) -> Result<OffsetDecision, ConnectorError> {
         let Some(wanted) = &change.wanted else { return Ok(OffsetDecision::Accepted(None)) };
         let refused = |what: String, remedy: &str| {
-            Ok(OffsetDecision::Refused { what, remedy: remedy.to_owned() })
+            Ok(OffsetDecision::Refused { what, remedy: remedy.into() })
         };
         let format_remedy = "specify {\"position\": BYTES}";
         if let Some(stray) = wanted.stray_field(&[POSITION], change.current.as_ref()) {

@@ -1,8 +1,8 @@
 //! The error codes of this connector, and the errors that several parts share.
 
 use highwater_cdc::source::Dialect;
-use highwater_connector::remedy::RESTART;
-use highwater_connector::{ConnectorError, ErrorKind, start_over_remedy};
+use highwater_connector::remedy::{Advice, RESTART};
+use highwater_connector::{ConnectorError, ErrorKind, advice, start_over_remedy};
 pub(crate) use highwater_database::mysql::connection;
 use highwater_database::mysql::reader::Malformed;
 
@@ -50,7 +50,7 @@ pub(crate) const DIALECT: &Dialect = &Dialect {
 
 pub(crate) type Result<T, E = ConnectorError> = std::result::Result<T, E>;
 
-pub(crate) fn start_over() -> String {
+pub(crate) fn start_over() -> Advice {
     start_over_remedy("start over with a new snapshot")
 }
 
@@ -63,6 +63,6 @@ pub(crate) fn unreadable(
         code::UNREADABLE,
         ErrorKind::Data,
         format!("the binary log event at {place} cannot be decoded: {why}"),
-        format!("read it again: {RESTART}; if the error remains, {}", start_over()),
+        advice!("read it again: {RESTART}; if the error remains, {}", start_over()),
     )
 }

@@ -13,7 +13,7 @@ use highwater_connector::{
     Claim, Config, ConfigDef, ConnectorError, ErrorKind, ExactlyOnce, Finding, MovePlan,
     MoveTarget, OffsetChange, OffsetDecision, OperatorAction, Outcome, Problem, RecordForm,
     Retention, Routing, SideTopic, SideTopics, SourceConnector, SourceOffset, SourcePartition,
-    SourceTask, Topics, UrlForm, Writers, schema_topic,
+    SourceTask, Topics, UrlForm, Writers, advice, schema_topic,
 };
 
 use crate::mining::MiningError;
@@ -341,7 +341,7 @@ fn parse_settings(config: &Config) -> Result<Settings, ConnectorError> {
     Settings::new(config).map_err(|problems| {
         let what: Vec<_> =
             problems.iter().map(|problem| format!("{} {}", problem.key, problem.message)).collect();
-        let remedy = format!("correct the configuration and {RESTART_CONNECTOR}");
+        let remedy = advice!("correct the configuration and {RESTART_CONNECTOR}");
         ConnectorError::stop(CONFIG, ErrorKind::Configuration, what.join("; "), remedy)
     })
 }

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use highwater_connector::remedy::{Action, DISCARDS};
-use highwater_connector::{BY_ITSELF, ConnectorError, ErrorKind};
+use highwater_connector::remedy::{Action, Advice, DISCARDS};
+use highwater_connector::{ConnectorError, ErrorKind, advice, by_itself};
 use thiserror::Error;
 
 /// Code of the record that reports changes skipped when an operator moved the offset forward.
@@ -143,12 +143,12 @@ pub struct OracleError {
     /// Description of the failure, with the affected object and relevant numbers.
     pub what: String,
     /// The action that resolves the failure.
-    pub remedy: String,
+    pub remedy: Advice,
 }
 
 impl OracleError {
     /// Creates an error from its code, description and remedy.
-    pub fn new(code: Code, what: impl Into<String>, remedy: impl Into<String>) -> Self {
+    pub fn new(code: Code, what: impl Into<String>, remedy: impl Into<Advice>) -> Self {
         Self { code, what: what.into(), remedy: remedy.into() }
     }
 }
@@ -156,7 +156,7 @@ impl OracleError {
 impl OracleError {
     /// Creates a retryable error for a failure inside this process.
     pub(crate) fn again(what: impl Into<String>) -> Self {
-        Self::new(Code::TransientDatabase, what, BY_ITSELF)
+        Self::new(Code::TransientDatabase, what, by_itself())
     }
 }
 
@@ -170,10 +170,10 @@ impl From<OracleError> for ConnectorError {
 }
 
 /// Returns the remedy text that tells the operator to discard the stored position.
-pub(crate) fn start_over() -> String {
-    format!(
-        "start over, with a new snapshot if cdc.snapshot.mode takes one, {DISCARDS}: {steps}",
-        steps = Action::DeleteOffsets.while_stopped()
+pub(crate) fn start_over() -> Advice {
+    advice!(
+        "start over, with a new snapshot if cdc.snapshot.mode takes one, {DISCARDS}: {}",
+        Action::DeleteOffsets.while_stopped()
     )
 }
 
@@ -181,16 +181,16 @@ pub(crate) fn start_over() -> String {
 pub(crate) const TABLE_CHANGES: &str = "cdc.table.change.handling.mode";
 
 /// Returns the remedy for rows that cannot be decoded. It skips no other table's redo.
-pub(crate) fn reread_remedy() -> String {
-    format!(
+pub(crate) fn reread_remedy() -> Advice {
+    advice!(
         "restore the archived logs since a dictionary build (DBMS_LOGMNR_D), if there was one. With \
          per-table topics, list the table in cdc.tables.exclude until mining has passed the DDL. On a \
-         trail, replace the table's undecodable changes with a snapshot of that table, {DISCARDS}: {reread}",
-        reread = reread_action()
+         trail, replace the table's undecodable changes with a snapshot of that table, {DISCARDS}: {}",
+        reread_action()
     )
 }
 
 /// Returns the command after which a connector reads a table again instead of stopping.
-pub(crate) fn reread_action() -> String {
-    highwater_connector::remedy::Action::set(TABLE_CHANGES, "snapshot").to_string()
+pub(crate) fn reread_action() -> Advice {
+    Advice::from(highwater_connector::remedy::Action::set(TABLE_CHANGES, "snapshot"))
 }

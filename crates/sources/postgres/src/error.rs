@@ -1,8 +1,8 @@
 //! The connector's error codes, and the errors that several modules share.
 
-use highwater_connector::remedy::RESTART;
+use highwater_connector::remedy::{Advice, RESTART};
 use highwater_connector::text::row_data;
-use highwater_connector::{ConnectorError, ErrorKind, start_over_remedy};
+use highwater_connector::{ConnectorError, ErrorKind, advice, start_over_remedy};
 use highwater_database::postgres::LoginError;
 pub(crate) use highwater_database::postgres::connection;
 use highwater_database::standard_literal;
@@ -11,7 +11,7 @@ use crate::client::byte_reader::DecodeError;
 
 /// Returns error advice that tells the operator how to start over with a new snapshot. If `slot` is
 /// given, the advice says that this slot will be replaced.
-pub(crate) fn begin_again(slot: Option<&str>) -> String {
+pub(crate) fn begin_again(slot: Option<&str>) -> Advice {
     let slot = slot.map(|slot| format!(" that replaces slot {slot}")).unwrap_or_default();
     start_over_remedy(&format!("start over with a new snapshot{slot}"))
 }
@@ -42,7 +42,7 @@ pub mod code {
     /// The server refuses the user or the password.
     pub const LOGIN: &str = "PG_LOGIN_REFUSED";
     /// The configured address belongs to a connection pooler instead of a PostgreSQL server.
-    pub const POOLER: &str = "PG_POOLER";
+    pub(super) const POOLER: &str = "PG_POOLER";
     /// The server refuses a statement.
     pub const STATEMENT: &str = "PG_STATEMENT_FAILED";
     /// The server version is not supported.
@@ -175,36 +175,36 @@ pub(crate) const LOGIN_REMEDY: &str =
 
 /// The SQLSTATE codes that affect error handling (manual, appendix A).
 pub(crate) mod sqlstate {
-    pub(crate) const INVALID_AUTHORIZATION: &str = "28000";
-    pub(crate) const INVALID_PASSWORD: &str = "28P01";
-    pub(crate) const INVALID_CATALOG_NAME: &str = "3D000";
-    pub(crate) const INSUFFICIENT_PRIVILEGE: &str = "42501";
+    pub(super) const INVALID_AUTHORIZATION: &str = "28000";
+    pub(super) const INVALID_PASSWORD: &str = "28P01";
+    pub(super) const INVALID_CATALOG_NAME: &str = "3D000";
+    pub(super) const INSUFFICIENT_PRIVILEGE: &str = "42501";
     /// A `SQL_ASCII` database contains bytes that are not valid text.
-    pub(crate) const CHARACTER_NOT_IN_REPERTOIRE: &str = "22021";
+    pub(super) const CHARACTER_NOT_IN_REPERTOIRE: &str = "22021";
     /// A value has a character that the database's encoding does not map to UTF-8.
-    pub(crate) const UNTRANSLATABLE_CHARACTER: &str = "22P05";
-    pub(crate) const SYNTAX_ERROR: &str = "42601";
-    pub(crate) const UNKNOWN_STATEMENT: &str = "26000";
-    pub(crate) const DUPLICATE_STATEMENT: &str = "42P05";
+    pub(super) const UNTRANSLATABLE_CHARACTER: &str = "22P05";
+    pub(super) const SYNTAX_ERROR: &str = "42601";
+    pub(super) const UNKNOWN_STATEMENT: &str = "26000";
+    pub(super) const DUPLICATE_STATEMENT: &str = "42P05";
     pub(crate) const INTERNAL_ERROR: &str = "XX000";
-    pub(crate) const TOO_MANY_CONNECTIONS: &str = "53300";
-    pub(crate) const OBJECT_IN_USE: &str = "55006";
+    pub(super) const TOO_MANY_CONNECTIONS: &str = "53300";
+    pub(super) const OBJECT_IN_USE: &str = "55006";
     /// Reported for an invalidated slot, among other causes.
-    pub(crate) const NOT_IN_PREREQUISITE_STATE: &str = "55000";
+    pub(super) const NOT_IN_PREREQUISITE_STATE: &str = "55000";
     pub(crate) const UNDEFINED_OBJECT: &str = "42704";
     pub(crate) const LOCK_NOT_AVAILABLE: &str = "55P03";
     pub(crate) const UNDEFINED_FILE: &str = "58P01";
     /// An operator terminated the connection, or the server is shutting down.
-    pub(crate) const ADMIN_SHUTDOWN: &str = "57P01";
+    pub(super) const ADMIN_SHUTDOWN: &str = "57P01";
     /// Another server process crashed, which ends all connections.
-    pub(crate) const CRASH_SHUTDOWN: &str = "57P02";
+    pub(super) const CRASH_SHUTDOWN: &str = "57P02";
     /// The server is starting, recovering or shutting down, and accepts no connections.
-    pub(crate) const CANNOT_CONNECT_NOW: &str = "57P03";
+    pub(super) const CANNOT_CONNECT_NOW: &str = "57P03";
     /// The database was dropped.
-    pub(crate) const DATABASE_DROPPED: &str = "57P04";
+    pub(super) const DATABASE_DROPPED: &str = "57P04";
 
     /// Returns true if the same statement can succeed later without an operator's help.
-    pub(crate) fn is_transient(sqlstate: &str) -> bool {
+    pub(super) fn is_transient(sqlstate: &str) -> bool {
         // Connections, transaction states, rollbacks, resources, interventions and old snapshots.
         const CLASSES: [&str; 6] = ["08", "25", "40", "53", "57", "72"];
         // Races with other sessions. Concurrent DDL also causes internal errors in catalog lookups.
@@ -265,29 +265,26 @@ impl From<ServerError> for ConnectorError {
         let indicates_pooler = error.indicates_pooler();
         let ServerError { doing, sqlstate, message } = error;
         let what = format!("{doing}: {message} (SQLSTATE {sqlstate})");
-        let stop =
-            |code, kind, remedy: &str| Self::stop(code, kind, what.as_str(), remedy.to_owned());
+        let stop = |code, kind, remedy: Advice| Self::stop(code, kind, what.as_str(), remedy);
         match sqlstate.as_str() {
             _ if indicates_pooler => pooler(&what),
             sqlstate::INVALID_AUTHORIZATION | sqlstate::INVALID_PASSWORD => {
-                stop(code::LOGIN, ErrorKind::Source, LOGIN_REMEDY)
+                stop(code::LOGIN, ErrorKind::Source, LOGIN_REMEDY.into())
             }
             sqlstate::INVALID_CATALOG_NAME | sqlstate::DATABASE_DROPPED => stop(
                 code::CONFIG,
                 ErrorKind::Configuration,
-                "set database.dbname to a database that exists",
+                "set database.dbname to a database that exists".into(),
             ),
             sqlstate::INSUFFICIENT_PRIVILEGE => stop(
                 code::PRIVILEGE,
                 ErrorKind::Source,
-                &format!(
-                    "grant the missing privilege to the user in database.user, then {RESTART}"
-                ),
+                advice!("grant the missing privilege to the user in database.user, then {RESTART}"),
             ),
             sqlstate::CHARACTER_NOT_IN_REPERTOIRE | sqlstate::UNTRANSLATABLE_CHARACTER => stop(
                 code::VALUE,
                 ErrorKind::Data,
-                &format!("fix the value in the table, then {RESTART}"),
+                advice!("fix the value in the table, then {RESTART}"),
             ),
             // All connection limits share this SQLSTATE; only the message names the setting.
             sqlstate::TOO_MANY_CONNECTIONS if message.contains("max_wal_senders") => Self::again(
@@ -299,7 +296,7 @@ impl From<ServerError> for ConnectorError {
             ),
             sqlstate::TOO_MANY_CONNECTIONS => {
                 let what = format!("a connection limit is reached: {what}");
-                let remedy = format!(
+                let remedy = advice!(
                     "close unused connections (pg_stat_activity), or raise max_connections or the \
                      CONNECTION LIMIT of the role or database; {}",
                     highwater_connector::remedy::TASK_RETRIES
@@ -311,7 +308,7 @@ impl From<ServerError> for ConnectorError {
             sqlstate::NOT_IN_PREREQUISITE_STATE if message.contains("slot") => stop(
                 code::SLOT_LOST,
                 ErrorKind::Position,
-                &format!("{RESTART}, which reports the state of the slot"),
+                advice!("{RESTART}, which reports the state of the slot"),
             ),
             sqlstate::ADMIN_SHUTDOWN | sqlstate::CRASH_SHUTDOWN | sqlstate::CANNOT_CONNECT_NOW => {
                 connection(what)
@@ -322,7 +319,7 @@ impl From<ServerError> for ConnectorError {
             _ => stop(
                 code::STATEMENT,
                 ErrorKind::Source,
-                &format!("fix the error that the server reports, then {RESTART}"),
+                advice!("fix the error that the server reports, then {RESTART}"),
             ),
         }
     }
@@ -344,7 +341,7 @@ pub(crate) fn with_iam_remedy(
     if login.iam().is_none() || error.code != code::LOGIN || error.kind != ErrorKind::Source {
         return error;
     }
-    ConnectorError { remedy: highwater_database::IAM_REMEDY.to_owned(), ..error }
+    ConnectorError { remedy: highwater_database::IAM_REMEDY.into(), ..error }
 }
 
 /// Converts a query error to a `ConnectorError`.

@@ -1,7 +1,7 @@
 //! Errors that stop a task, either temporarily or until an operator intervenes.
 
-use highwater_connector::remedy::RESTART_CONNECTOR;
-use highwater_connector::{ConnectorError, ErrorKind, Problem, Retry};
+use highwater_connector::remedy::{Advice, RESTART_CONNECTOR};
+use highwater_connector::{ConnectorError, ErrorKind, Problem, Retry, advice};
 
 use crate::answer::Refusal;
 use crate::clock::Second;
@@ -85,10 +85,10 @@ impl Error {
         }
     }
 
-    fn remedy(&self) -> String {
+    fn remedy(&self) -> Advice {
         let remedy = match self {
             Self::Configuration(_) => "correct the configuration",
-            Self::Unavailable(_) => highwater_connector::BY_ITSELF,
+            Self::Unavailable(_) => return highwater_connector::by_itself(),
             Self::Login(_) => {
                 "correct snow.auth.* or snow.oauth.*, or unlock the user; if the password is right, grant the \
                  user the role snc_basic_auth_api_access, or mark it as web service access only"
@@ -134,13 +134,13 @@ impl Error {
                  this record counts as written"
             }
             Self::Rejected(_) => {
-                return format!(
+                return advice!(
                     "fix the cause and {RESTART_CONNECTOR}, or set behavior.on.api.errors=log and \
                      reporter.error.topic"
                 );
             }
             Self::Ambiguous(_) => {
-                return format!(
+                return advice!(
                     "check whether the row exists. If it does not, {RESTART_CONNECTOR}, which sends the \
                      record again"
                 );
@@ -148,7 +148,7 @@ impl Error {
             Self::Deletes(cause) => return cause.remedy(),
             Self::Panicked => "report this as a bug",
         };
-        remedy.to_owned()
+        remedy.into()
     }
 
     /// Converts the error into a `ConnectorError`. `side` tells whether a source or a sink failed,

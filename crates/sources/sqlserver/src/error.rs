@@ -1,7 +1,7 @@
 //! The error codes of this connector, and the errors that several parts share.
 
 use highwater_connector::remedy::RESTART;
-use highwater_connector::{ConnectorError, ErrorKind, start_over_remedy};
+use highwater_connector::{ConnectorError, ErrorKind, advice, start_over_remedy};
 
 /// The connector's stable error codes. `highwater explain CODE` describes each one.
 #[expect(missing_docs, reason = "each code has a page in the manual")]
@@ -18,8 +18,7 @@ pub mod code {
     pub const OFFSET: &str = "SQLSERVER_OFFSET_UNREADABLE";
     pub const TABLE_CHANGED: &str = "SQLSERVER_TABLE_CHANGED";
     pub const VALUE: &str = "SQLSERVER_VALUE_UNREADABLE";
-    pub const ADVICE: &str = "SQLSERVER_ADVICE";
-    pub const TOO_LARGE: &str = "RECORD_TOO_LARGE";
+    pub(crate) const ADVICE: &str = "SQLSERVER_ADVICE";
 }
 
 pub(crate) type Result<T, E = ConnectorError> = std::result::Result<T, E>;
@@ -37,7 +36,9 @@ pub(crate) fn lost_position(code: &'static str, what: String) -> ConnectorError 
 
 /// Returns the error for a missing prerequisite. `sql` holds the statements that fix it.
 pub(crate) fn unprepared(code: &'static str, what: String, sql: Vec<String>) -> ConnectorError {
-    let remedy =
-        format!("run this as a database administrator: {}; then: {RESTART}", sql.join("; "));
+    let remedy = advice!(
+        "run this as a database administrator: <sql>{}</sql>; then: {RESTART}",
+        sql.join("; ")
+    );
     ConnectorError::stop(code, ErrorKind::Source, what, remedy).fixed_by(sql)
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use highwater_cdc::source::{CapturedTables, Context, DatabaseSource, Name as _, Status};
-use highwater_connector::{BY_ITSELF, ConnectorError, Retry, SourceOffset, TableDescription};
+use highwater_connector::{ConnectorError, Retry, SourceOffset, TableDescription, by_itself};
 
 use crate::changes::{Barrier, Polling};
 use crate::error::Result;
@@ -116,7 +116,7 @@ impl DatabaseSource for SqlServer {
     /// makes `error` retryable. The task then restarts, and takes the snapshot at startup.
     fn amend_error(settings: &Settings, error: ConnectorError) -> ConnectorError {
         if is_lost_position(settings, &error) {
-            ConnectorError { retry: Retry::Backoff, remedy: BY_ITSELF.to_owned(), ..error }
+            ConnectorError { retry: Retry::Backoff, remedy: by_itself(), ..error }
         } else {
             error
         }

@@ -8,7 +8,7 @@ use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use highwater_connector::remedy::RESTART;
-use highwater_connector::{ConnectorError, ErrorKind};
+use highwater_connector::{ConnectorError, ErrorKind, advice};
 use highwater_net::aws::{Credentials, Presigning, Signer, SigningError};
 use highwater_net::http::Client;
 use highwater_net::tls::ClientTls;
@@ -62,7 +62,7 @@ impl TokenError {
                 login,
                 ErrorKind::Configuration,
                 format!("the IAM login is not possible: {why}"),
-                format!("correct the login's aws settings, or allow what they name; {RESTART}"),
+                advice!("correct the login's aws settings, or allow what they name; {RESTART}"),
             )
             .keeping("everything: no token was sent"),
             Self::Unavailable(why) => ConnectorError::again(connection, ErrorKind::Source, why),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::{Buf as _, Bytes, BytesMut};
 use highwater_connector::remedy::{RESTART, TASK_RETRIES};
 use highwater_connector::text::row_data;
-use highwater_connector::{ConnectorError, ErrorKind};
+use highwater_connector::{ConnectorError, ErrorKind, advice};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 use super::Flavor;
@@ -135,18 +135,20 @@ impl From<ClientError> for ConnectorError {
         let what = format!("the server reported error {number}: {message}");
         if is_full {
             let what = format!("a connection limit is reached: {what}");
-            let remedy = format!(
+            let remedy = advice!(
                 "close unused connections (SHOW PROCESSLIST), or raise max_connections or the \
                  account's own limit; {TASK_RETRIES}"
             );
             return Self { remedy, ..Self::again(code::CONNECTION_LIMIT, ErrorKind::Source, what) };
         }
 
-        let restart = RESTART.to_string();
         let (code, remedy) = match is_denied {
             _ if TRANSIENT.contains(&number) => return connection(what),
-            true => (code::PRIVILEGE, format!("grant what highwater doctor lists; {restart}")),
-            false => (code::STATEMENT, format!("fix the cause in the database; {restart}")),
+            true => (
+                code::PRIVILEGE,
+                advice!("grant what <command>highwater doctor</command> lists; {RESTART}"),
+            ),
+            false => (code::STATEMENT, advice!("fix the cause in the database; {RESTART}")),
         };
         Self::stop(code, ErrorKind::Source, what, remedy)
     }

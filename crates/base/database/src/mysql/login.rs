@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use highwater_connector::remedy::RESTART;
-use highwater_connector::{ConnectorError, ErrorKind, Retry};
+use highwater_connector::{ConnectorError, ErrorKind, Retry, advice};
 use highwater_net::tls::rustls::Error as TlsError;
 use highwater_net::tls::rustls::pki_types::ServerName;
 use highwater_net::tls::{
@@ -445,7 +445,7 @@ impl Login {
             code::LOGIN,
             ErrorKind::Source,
             format!("user {} cannot log in to {}: {why}", self.user, self.address()),
-            format!("{remedy}; {RESTART}"),
+            advice!("{remedy}; {RESTART}"),
         )
     }
 }

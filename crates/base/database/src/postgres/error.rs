@@ -1,7 +1,7 @@
 //! The errors of connecting to PostgreSQL.
 
 use highwater_connector::remedy::TASK_RETRIES;
-use highwater_connector::{ConnectorError, ErrorKind};
+use highwater_connector::{ConnectorError, ErrorKind, advice};
 
 /// The stable codes of PostgreSQL connection errors.
 pub mod code {
@@ -24,7 +24,7 @@ pub mod code {
 /// Returns the error for a server that is unreachable or a connection that broke.
 pub fn connection(what: impl Into<String>) -> ConnectorError {
     ConnectorError {
-        remedy: format!(
+        remedy: advice!(
             "check that PostgreSQL accepts connections at database.hostname and database.port (pg_isready \
              -h HOST -p PORT); {TASK_RETRIES}"
         ),

@@ -6,7 +6,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use highwater_connector::remedy::RESTART_CONNECTOR;
-use highwater_connector::{ConnectorError, Finding, Severity};
+use highwater_connector::{ConnectorError, Finding, Severity, advice};
 
 use super::tls::{ChannelBindingMode, SslMode};
 use super::{Host, Login, Transport, code};
@@ -126,7 +126,7 @@ pub fn tls_fallback_warning(login: &Login, role: &str) -> Option<Finding> {
         code::TLS_HANDSHAKE,
         format!("the connection to the {role} is not encrypted, because {}", fallback.cause),
         "with sslmode=prefer, all data then crosses the network in clear text",
-        format!(
+        advice!(
             "to accept that, set sslmode to disable; otherwise correct PostgreSQL's certificate, TLS \
              settings or pg_hba.conf, as its log says, and {RESTART_CONNECTOR} if it is running"
         ),

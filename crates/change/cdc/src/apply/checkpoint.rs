@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use highwater_connector::remedy::{Action, DISCARDS};
 use highwater_connector::{
-    ConnectorError, ErrorKind, Generation, Hw, LogRecord, SinkContext, TopicPartition,
+    ConnectorError, ErrorKind, Generation, Hw, LogRecord, SinkContext, TopicPartition, advice,
 };
 use serde::{Deserialize, Serialize};
 
@@ -91,11 +91,11 @@ impl Applied {
              are older",
             partition.topic
         );
-        let remedy = format!(
+        let remedy = advice!(
             "if the other server has replaced this one, remove the pipeline here without dropping \
-             its slot. To take the target back, stop the other server; then {steps}. Then request a \
+             its slot. To take the target back, stop the other server; then {}. Then request a \
              snapshot of the source's tables, {DISCARDS}",
-            steps = Action::DeleteOffsets.while_stopped()
+            Action::DeleteOffsets.while_stopped()
         );
         Err(ConnectorError::stop("SINK_SUPERSEDED", ErrorKind::Position, what, remedy)
             .keeping("the target's rows; this sink has written none since the other server did"))

@@ -3,7 +3,9 @@
 
 use bytes::Bytes;
 use highwater_connector::remedy::{Action, DISCARDS};
-use highwater_connector::{Begin, ConnectorError, ErrorKind, Hw, LogRecord, TopicPartition};
+use highwater_connector::{
+    Begin, ConnectorError, ErrorKind, Hw, LogRecord, TopicPartition, advice,
+};
 
 use super::{Applied, LastRecord};
 use crate::decode::{DedupState, Overlap};
@@ -15,10 +17,10 @@ pub struct PositionLost(pub String);
 impl PositionLost {
     /// Returns the error that stops a sink, with the sink's own code.
     pub fn stop(self, code: &'static str) -> ConnectorError {
-        let remedy = format!(
-            "apply what the log still has: {steps}. Then request a snapshot of the source's \
+        let remedy = advice!(
+            "apply what the log still has: {}. Then request a snapshot of the source's \
              tables to repair the copy, {DISCARDS}",
-            steps = Action::DeleteOffsets.while_stopped()
+            Action::DeleteOffsets.while_stopped()
         );
         ConnectorError::stop(code, ErrorKind::Position, self.0, remedy)
     }

@@ -9,6 +9,7 @@
 
 use std::fmt::Display;
 
+use highwater_connector::remedy::{Advice, AdviceStep};
 use highwater_connector::{Fact, Finding};
 
 use crate::task::now_us;
@@ -58,6 +59,8 @@ pub struct CodedWarning {
     pub subjects: Vec<String>,
     /// The text, exactly as the fact `warnings` has it.
     pub text: String,
+    /// The commands, statements and phrases in the text.
+    pub steps: Vec<AdviceStep>,
 }
 
 impl CodedWarning {
@@ -65,32 +68,42 @@ impl CodedWarning {
     pub const FACT: &str = "coded_warnings";
 
     /// Creates a warning. It has no subject if there are too many, or if the fact cannot hold one.
-    pub fn new(code: &str, subjects: impl IntoIterator<Item: ToString>, text: String) -> Self {
+    pub fn new(
+        code: &str,
+        subjects: impl IntoIterator<Item: ToString>,
+        text: impl Into<Advice>,
+    ) -> Self {
         let mut subjects: Vec<_> = subjects.into_iter().map(|it| it.to_string()).collect();
         if subjects.len() > MAX_SUBJECTS || subjects.iter().any(|it| !is_field(it)) {
             subjects.clear();
         }
-        Self { code: code.to_owned(), subjects, text }
+        let text = text.into();
+        Self {
+            code: code.to_owned(),
+            subjects,
+            text: text.to_string(),
+            steps: text.steps().collect(),
+        }
     }
 
     /// Creates a warning about the connector as a whole, which cannot be acknowledged.
-    pub fn general(code: &str, text: String) -> Self {
+    pub fn general(code: &str, text: impl Into<Advice>) -> Self {
         Self::new(code, None::<&str>, text)
     }
 
     /// Creates the warning about a topic that several tables share.
-    pub fn of_shared_topic(text: String) -> Self {
+    pub fn of_shared_topic(text: impl Into<Advice>) -> Self {
         Self::general(warning_code::TOPIC_SHARED, text)
     }
 
     /// Creates a warning about something that has just happened to `name`. The subject includes the
     /// time, so an acknowledgement does not cover the next occurrence.
-    pub fn occurrence(code: &str, name: impl Display, text: String) -> Self {
+    pub fn occurrence(code: &str, name: impl Display, text: impl Into<Advice>) -> Self {
         Self::new(code, [format!("{name}@{}", now_us() / 1_000)], text)
     }
 
     /// Creates the warning for a source's finding, whose subject has one name on each line.
-    pub fn of_finding(finding: &Finding, text: String) -> Self {
+    pub fn of_finding(finding: &Finding, text: impl Into<Advice>) -> Self {
         Self::new(&finding.code, finding.subject.lines(), text)
     }
 
@@ -108,8 +121,9 @@ impl CodedWarning {
         self.add_to(facts);
     }
 
-    /// Adds the code and the subjects to a task's facts. The caller adds the text to `warnings`.
+    /// Adds the code, the subjects and the steps to a task's facts. The caller adds the text to `warnings`.
     pub fn add_to(&self, facts: &mut Vec<Fact>) {
+        Advice::new(&self.text, self.steps.clone()).add_steps_to(facts);
         for line in self.to_lines() {
             match facts.iter_mut().find(|(name, _)| *name == Self::FACT) {
                 Some((_, lines)) if lines.lines().count() >= MAX_LINES => return,

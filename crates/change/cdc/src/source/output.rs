@@ -5,11 +5,11 @@ use std::fmt::{Debug, Display};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_connector::remedy::Action;
+use highwater_connector::remedy::{Action, Advice};
 use highwater_connector::text::row_data;
 use highwater_connector::{
     ConnectorError, ErrorKind, Generation, Position, RecordPath, SchemaAndValue, SkippedRow,
-    SourceRecord, TableDescription, Type, qualified_name, schema_topic,
+    SourceRecord, TableDescription, Type, advice, qualified_name, schema_topic,
 };
 
 use super::{Name, Result, SourceSettings};
@@ -36,7 +36,7 @@ pub struct RowFault {
     /// The cause. It must not quote column values, because gap records repeat it.
     pub cause: String,
     /// The advice that tells an operator how to make such a row deliverable.
-    pub fix: String,
+    pub fix: Advice,
 }
 
 /// A row that can be passed to [`Output::change`]. It provides its size for batching, and the
@@ -73,7 +73,7 @@ impl SourceRow for &[Cell<'_>] {
             cause: format!(
                 "the value of column {column:?} cannot be represented in the configured modes"
             ),
-            fix: "stop capturing the column or the table".to_owned(),
+            fix: "stop capturing the column or the table".into(),
         }
     }
 }
@@ -225,7 +225,7 @@ impl Output {
         let remedy = "exclude the table from capture, rename it, or set topic.routing=trail";
         self.topics.claim(&name.to_string(), &self.wanted_topic(name)).map_err(|error| {
             let error = self.settings.dialect.wrong_config(error.to_string());
-            ConnectorError { remedy: remedy.to_owned(), ..error }
+            ConnectorError { remedy: remedy.into(), ..error }
         })
     }
 
@@ -333,7 +333,7 @@ impl Output {
 
         let what =
             format!("a row of {name} with key {key_text} at {source} cannot be delivered: {cause}");
-        let remedy = format!(
+        let remedy = advice!(
             "{fix}; or, {}; or, to skip such rows: {}",
             id.remedy(code),
             Action::set("errors.tolerance", "all")

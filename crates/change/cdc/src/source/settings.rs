@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use highwater_connector::remedy::{Action, OffsetEdit, RESTART_CONNECTOR, insert_before};
+use highwater_connector::remedy::{Action, OffsetEdit, RESTART_CONNECTOR};
 use highwater_connector::{
-    Config, ConnectorError, ErrorKind, Problem, RecordPath, TableDescription, patterns,
+    Config, ConnectorError, ErrorKind, Problem, RecordPath, TableDescription, advice, patterns,
 };
 
 use super::Result;
@@ -34,7 +34,7 @@ pub struct Dialect {
 impl Dialect {
     /// Returns the error for an invalid configuration.
     pub fn wrong_config(&self, what: impl Into<String>) -> ConnectorError {
-        let remedy = format!("fix the configuration and {RESTART_CONNECTOR}");
+        let remedy = advice!("fix the configuration and {RESTART_CONNECTOR}");
         ConnectorError::stop(self.config_code, ErrorKind::Configuration, what, remedy)
     }
 
@@ -205,7 +205,7 @@ impl SourceSettings {
         }
         let plan = OffsetEdit::start_over().action();
         let step = Action::set("snapshot.mode", "initial");
-        ConnectorError { remedy: insert_before(&error.remedy, &plan, &step), ..error }
+        ConnectorError { remedy: error.remedy.with_step_before(&plan, &step), ..error }
     }
 
     pub(crate) fn topic_registry(&self) -> TopicRegistry {

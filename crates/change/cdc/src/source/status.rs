@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
-use highwater_connector::remedy::{Action, for_stale_tables};
-use highwater_connector::{Fact, StaleTable};
+use highwater_connector::remedy::{Action, Advice, for_stale_tables};
+use highwater_connector::{Fact, StaleTable, advice};
 
 use super::coded_warning::{CodedWarning, warning_code};
 use super::events::{HandledEvent, RecentEvents};
@@ -68,12 +68,23 @@ impl Warnings {
 
     /// Adds or updates the warning identified by `kind` and `subject`, and logs it if its text is
     /// new. `subject` is usually a table name, and may be empty.
-    pub fn warn(&mut self, kind: &'static str, code: &str, subject: impl Display, text: String) {
+    pub fn warn(
+        &mut self,
+        kind: &'static str,
+        code: &str,
+        subject: impl Display,
+        text: impl Into<Advice>,
+    ) {
         self.put(kind, &subject, [CodedWarning::new(code, [&subject], text)]);
     }
 
     /// Warns of an event whose effect only a person can judge. It counts until it is acknowledged.
-    pub fn ask_for_review(&mut self, kind: &'static str, subject: impl Display, text: String) {
+    pub fn ask_for_review(
+        &mut self,
+        kind: &'static str,
+        subject: impl Display,
+        text: impl Into<Advice>,
+    ) {
         let warning = CodedWarning::occurrence(warning_code::NEEDS_REVIEW, &subject, text);
         self.put(kind, subject, [warning]);
     }
@@ -119,7 +130,7 @@ impl Warnings {
         &mut self,
         kind: &'static str,
         code: &str,
-        texts: impl IntoIterator<Item = String>,
+        texts: impl IntoIterator<Item: Into<Advice>>,
     ) {
         self.put_all(kind, texts.into_iter().map(|text| CodedWarning::general(code, text)));
     }
@@ -220,10 +231,10 @@ impl Status {
     }
 }
 
-fn stale_warning(StaleTable { table, reason }: &StaleTable) -> String {
-    let remedy = for_stale_tables([reason.as_str()], Action::snapshot(table));
+fn stale_warning(StaleTable { table, reason }: &StaleTable) -> Advice {
+    let remedy = for_stale_tables([reason.as_str()], &Action::snapshot(table));
 
-    format!(
+    advice!(
         "{table} is stale: {reason}; consumers' copies are stale until it is read again. Do: {remedy}"
     )
 }

@@ -1,5 +1,6 @@
 //! Turns an operator's request for a snapshot into a record of the signals topic.
 
+use highwater_connector::remedy::Advice;
 use highwater_connector::{
     ActionWrite, ConnectorError, ErrorKind, Generation, OperatorAction, Outcome,
 };
@@ -116,6 +117,6 @@ pub fn table_named<T>(
 }
 
 /// Returns the error for an invalid request.
-pub fn invalid(what: impl Into<String>, remedy: impl Into<String>) -> ConnectorError {
+pub fn invalid(what: impl Into<String>, remedy: impl Into<Advice>) -> ConnectorError {
     ConnectorError::stop("REQUEST_INVALID", ErrorKind::Configuration, what, remedy)
 }

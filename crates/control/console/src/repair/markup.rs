@@ -1,35 +1,36 @@
 //! The template filters that show a remedy's commands and buttons. No I/O.
 
-use highwater_connector::remedy::{Command, Kind, Piece, alternatives, pieces};
+use highwater_connector::remedy::{Advice, alternatives};
 use minijinja::{Environment, HtmlEscape, Value};
-use serde_json::{Value as Json, json};
+use serde_json::Value as Json;
 
 use super::offers;
-use crate::render::{value, visible};
+use super::pieces::{Piece, pieces};
+use crate::render::{json_of, value, visible};
 
 pub(crate) fn register(environment: &mut Environment<'_>) {
     environment.add_filter("words", |text: &Value| {
         let html = if text.is_safe() { text.to_string() } else { escaped(&text.to_string()) };
         Value::from_safe_string(words(&html))
     });
-    environment.add_filter("pieces", |remedy: &str| {
-        let piece = |Piece { text, kind, .. }: Piece<'_>| {
-            let label = match kind {
-                Kind::Shell(_) | Kind::Quoted => Some("the command"),
-                Kind::Sql => Some("the SQL"),
-                _ => None,
-            };
-            json!({ "text": text, "label": label })
-        };
-        value(&pieces(remedy).into_iter().map(piece).collect::<Json>())
+    environment.add_filter("pieces", |text: &str, advised: &Value| {
+        value(&pieces(&advice(text, advised)).iter().map(Piece::json).collect::<Json>())
     });
     environment.add_filter("alternatives", |remedy: &str| {
         alternatives(remedy).map(str::to_owned).collect::<Vec<_>>()
     });
-    environment.add_filter("actions", |remedy: &str, code: &str, connector: &str| {
-        let actions = offers::of_remedy(connector, code, remedy);
-        value(&actions.iter().map(|action| action.json(connector)).collect::<Json>())
-    });
+    environment.add_filter(
+        "actions",
+        |text: &str, advised: &Value, code: &str, connector: &str| {
+            let actions = offers::of_remedy(connector, code, &advice(text, advised));
+            value(&actions.iter().map(|action| action.json(connector)).collect::<Json>())
+        },
+    );
+}
+
+/// Joins a text with the member `advised` beside it, which can be undefined.
+fn advice(text: &str, advised: &Value) -> Advice {
+    Advice::received(text, json_of(advised).as_array().map_or(&[], Vec::as_slice))
 }
 
 fn escaped(text: &str) -> String {
@@ -61,10 +62,11 @@ pub(crate) fn block(text: &str) -> String {
 /// Returns a command in a sentence of an error page, as the macro `advice` shows it. Returns `None`
 /// for other code.
 pub(crate) fn inline(text: &str) -> Option<String> {
-    let code = format!("<code>{}</code>", words(&escaped(text)));
-    if Command::starting(text).is_none() {
-        return text.starts_with("highwater ").then_some(code);
+    if !text.starts_with("highwater ") {
+        return None;
     }
+
+    let code = format!("<code>{}</code>", words(&escaped(text)));
     Some(format!(
         r#"<span class="copy inline">{code}<button class="quiet needs-script" type="button" aria-label="Copy the command"></button></span>"#
     ))

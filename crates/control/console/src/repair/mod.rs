@@ -6,6 +6,7 @@
 mod attempts;
 pub(super) mod markup;
 mod offers;
+mod pieces;
 
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse as _, Redirect, Response};
@@ -14,7 +15,7 @@ use highwater_access::sees_row_data;
 use highwater_api::health::DoctorReport;
 use highwater_api::overview::ConnectorOverview;
 use highwater_cdc::skip::{SKIP_ROWS, SkipList};
-use highwater_connector::remedy::Setting;
+use highwater_connector::remedy::{Advice, Setting};
 use highwater_pipeline_traits::text::or_dash;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -49,8 +50,8 @@ struct RemediedProblem {
     code: Option<String>,
     /// Only a finding has a subject.
     subject: Option<String>,
-    #[serde(rename = "do")]
-    remedy: Option<String>,
+    #[serde(flatten)]
+    remedy: Advice,
 }
 
 impl RemediedProblem {
@@ -60,8 +61,7 @@ impl RemediedProblem {
 
     fn offers(&self, connector: &str) -> Vec<Offer> {
         let code = self.code.as_deref().unwrap_or_default();
-        let remedy = self.remedy.as_deref().unwrap_or_default();
-        let actions = offers::of_remedy(connector, code, remedy);
+        let actions = offers::of_remedy(connector, code, &self.remedy);
         actions.into_iter().map(|action| Offer { action, problem: Some(self.clone()) }).collect()
     }
 }

@@ -1,18 +1,34 @@
 //! Decides which buttons the console offers for a remedy. No I/O.
 //!
-//! A remedy can contain the name of a table, which anybody who can create tables chooses. A command
-//! therefore becomes a button only if it is not quoted, names the connector, and has a form that is
-//! on the error code's page. The pages are built into the binary.
+//! Only a typed action becomes a button, so the name of a table in a remedy cannot add one. The
+//! error code's page, which is built into the binary, decides which keys and values are offered.
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
-use std::mem::discriminant;
 
-use highwater_connector::remedy::{Action, Command, Kind, OffsetEdit, Setting, actions, pieces};
+use highwater_connector::remedy::{Action, Advice, AdvisedAction, OffsetEdit, Setting};
+use highwater_connector::text::show_row_data;
 use highwater_pipeline_traits::text::segment;
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::pieces::{Piece, pieces};
 use crate::error_pages;
+
+/// The errors that another configuration fixes, even if their remedy names no key.
+const FIXED_BY_EDIT: [&str; 12] = [
+    "CDC-1001",
+    "CDC-3001",
+    "CDC-5002",
+    "CDC-6004",
+    "CONFIG_INVALID",
+    "MYSQL_CONFIG",
+    "PG_CONFIG",
+    "PG_CONNECTION",
+    "PG_KEY_FORM",
+    "PG_LOGIN_REFUSED",
+    "REFERENCE_MOVED",
+    "SNOW_LOGIN_REFUSED",
+];
 
 /// The number of settings that one remedy links to.
 const MAX_KEYS: usize = 4;
@@ -141,7 +157,6 @@ pub(super) fn page_of(connector: &str, tab: &str) -> String {
 /// The page of an error code, as the reference for its remedy.
 struct ErrorCodePage {
     text: &'static str,
-    actions: Vec<Action>,
     /// The remedy of an invalid configuration names any key, which its page cannot list.
     has_every_key: bool,
 }
@@ -150,23 +165,14 @@ impl ErrorCodePage {
     fn of(code: &str) -> Self {
         let page = error_pages::all().find(|(name, _)| *name == code);
         let text = page.map_or("", |(_, text)| text);
-        Self { text, actions: actions(text).collect(), has_every_key: code == "CONFIG_INVALID" }
-    }
-
-    /// Returns true if the page has the action, apart from its names and values.
-    fn has_form(&self, action: &Action) -> bool {
-        let mut same_kind =
-            self.actions.iter().filter(|it| discriminant(*it) == discriminant(action));
-        let documented_parts: Vec<_> = same_kind.clone().flat_map(form).collect();
-        same_kind.next().is_some()
-            && form(action).iter().all(|part| documented_parts.contains(part))
+        Self { text, has_every_key: code == "CONFIG_INVALID" }
     }
 
     /// Returns true if the value is a number, or is the one that the page gives for this key.
     fn has_value(&self, setting: &Setting) -> bool {
-        let sets = |action: &Action| matches!(action, Action::Patch(all) if all.contains(setting));
+        let mut words = self.text.split([' ', '\n', '`', '\'']);
         setting.value.parse::<i64>().is_ok()
-            || !is_placeholder(&setting.value) && self.actions.iter().any(sets)
+            || !is_placeholder(&setting.value) && words.any(|word| word == setting.to_string())
     }
 
     fn has_key(&self, key: &str) -> bool {
@@ -176,41 +182,27 @@ impl ErrorCodePage {
     }
 }
 
-/// Returns the parts of an action that say what it changes. `testing/support/remedy.py` has the same
-/// rule, and checks that every remedy's commands are on their page.
-fn form(action: &Action) -> Vec<&str> {
-    match action {
-        Action::Patch(settings) => settings.iter().map(|it| it.key.as_str()).collect(),
-        Action::Move(edit) => {
-            let fields = edit.fields.iter().map(|it| &it.key).chain(&edit.removed);
-            let scn = edit.scn.as_ref().map(|_| "--scn");
-            fields.chain(&edit.to).map(String::as_str).chain(scn).collect()
-        }
-        _ => Vec::new(),
-    }
-}
-
 /// Returns true for a word such as `PASSWORD`, which the operator must replace.
 pub(crate) fn is_placeholder(word: &str) -> bool {
     !word.is_empty() && word.chars().all(|letter| letter.is_ascii_uppercase() || letter == '_')
 }
 
 /// Returns the actions of a connector's remedy, in the order of its text.
-pub(super) fn of_remedy(connector: &str, code: &str, remedy: &str) -> Vec<Button> {
+pub(super) fn of_remedy(connector: &str, code: &str, remedy: &Advice) -> Vec<Button> {
     let reference = ErrorCodePage::of(code);
     let password = PASSWORD_KEYS.iter().find(|(known, _)| *known == code);
     let mut found: Vec<_> = password.map(|(_, key)| edit(key)).into_iter().collect();
     for piece in pieces(remedy) {
-        match piece.kind {
-            Kind::Prose => found.extend(keys(piece.text, &reference).into_iter().map(edit)),
-            Kind::Shell(steps) => found.extend(of_steps(connector, &steps, &reference)),
-            _ => {}
+        match piece {
+            Piece::Prose(text) => found.extend(keys(text, &reference).into_iter().map(edit)),
+            Piece::Shell { actions, .. } => found.extend(of_steps(connector, &actions, &reference)),
+            Piece::Sql(_) => {}
         }
     }
 
     let changes_settings =
         |action: &Button| matches!(action, Button::Edit { .. } | Button::Patch { .. });
-    if !found.iter().any(changes_settings) && reference.has_form(&Action::Update) {
+    if !found.iter().any(changes_settings) && FIXED_BY_EDIT.contains(&code) {
         found.push(Button::Edit { key: None });
     }
     distinct(&found)
@@ -257,16 +249,20 @@ fn keys<'a>(prose: &'a str, reference: &ErrorCodePage) -> Vec<&'a str> {
 
 /// Returns the action that begins a sequence of commands. A planned move stops and resumes the
 /// connector itself, and after a changed setting the task reports the steps that remain.
-fn of_steps(connector: &str, steps: &[Command<'_>], reference: &ErrorCodePage) -> Option<Button> {
+fn of_steps(
+    connector: &str,
+    steps: &[AdvisedAction<'_>],
+    reference: &ErrorCodePage,
+) -> Option<Button> {
     // The console cannot change a topic, so it shows that command as a step that must run first.
-    let first = steps.first()?.action().filter(|it| matches!(it, Action::SetTopic { .. }));
+    let first = steps.first().filter(|it| matches!(it.action, Action::SetTopic { .. }));
     let is_preparation =
-        |step: &Command<'_>| matches!(step.action(), Some(Action::Stop | Action::SetTopic { .. }));
+        |step: &AdvisedAction<'_>| matches!(step.action, Action::Stop | Action::SetTopic { .. });
     let command = steps.iter().find(|step| !is_preparation(step))?;
     let open = |label, path| Some(Button::Open { label, path });
-    match command.action()? {
+    match command.action.clone() {
         Action::Doctor => open("Run the doctor", "/console/doctor".to_owned()),
-        _ if command.name != connector => None,
+        _ if command.connector != connector => None,
         // Every page of the connector has these buttons anyway.
         Action::Restart => Some(Button::Restart),
         Action::Resume => Some(Button::Resume),
@@ -280,14 +276,15 @@ fn of_steps(connector: &str, steps: &[Command<'_>], reference: &ErrorCodePage) -
         Action::Snapshot(tables) if tables.iter().all(|table| is_placeholder(table)) => {
             open("Show the tables", page_of(connector, "tables"))
         }
-        action if !reference.has_form(&action) => None,
         Action::Patch(settings) => {
             Some(match settings.iter().find(|setting| !reference.has_value(setting)) {
                 Some(unknown) => edit(&unknown.key),
-                None => Button::Patch { settings, first: first.map(|step| step.to_string()) },
+                None => {
+                    Button::Patch { settings, first: first.map(|step| step.command.to_owned()) }
+                }
             })
         }
-        Action::Skip { row, reason } => Some(Button::Skip { row, reason }),
+        Action::Skip { row, reason } => Some(Button::Skip { row: show_row_data(&row), reason }),
         Action::Snapshot(tables) => Some(Button::Snapshot { tables }),
         // A plan cannot forget a released transaction.
         Action::Move(edit) if edit.forgotten.is_none() => Some(Button::Move(planned_move(*edit))),
@@ -318,14 +315,17 @@ fn planned_move(edit: OffsetEdit) -> Move {
 
 #[cfg(test)]
 mod tests {
+    use highwater_connector::advice;
+    use highwater_connector::remedy::RESTART;
+
     use super::*;
 
-    fn labels(code: &str, remedy: &str) -> Vec<String> {
-        of_remedy("a", code, remedy).iter().map(Button::label).collect()
+    fn labels(code: &str, remedy: &Advice) -> Vec<String> {
+        of_remedy("a", code, &remedy.of("a")).iter().map(Button::label).collect()
     }
 
-    fn target(code: &str, remedy: &str) -> Move {
-        match of_remedy("a", code, remedy).as_slice() {
+    fn target(code: &str, remedy: &Advice) -> Move {
+        match of_remedy("a", code, &remedy.of("a")).as_slice() {
             [Button::Move(planned)] => planned.clone(),
             other => panic!("{other:?}"),
         }
@@ -333,58 +333,51 @@ mod tests {
 
     #[test]
     fn each_alternative_gets_an_action() {
-        let remedy = "to skip only this row: highwater connector skip a --row 0f --reason 'x y'; or, \
-            to skip such rows: highwater connector patch a errors.tolerance=all";
+        let skip = Action::Skip { row: "0f".to_owned(), reason: "x y".to_owned() };
+        let tolerate = Action::set("errors.tolerance", "all");
+        let remedy = advice!("to skip only this row: {skip}; or, to skip such rows: {tolerate}");
         let expected = ["Skip this row", "Set errors.tolerance to all"];
-        assert_eq!(labels("PG_VALUE_UNREADABLE", remedy), expected);
+        assert_eq!(labels("PG_VALUE_UNREADABLE", &remedy), expected);
 
-        let remedy = "check database.user, database.password and the server's pg_hba.conf; then \
-            highwater connector restart a";
+        let remedy =
+            advice!("check database.user, database.password and pg_hba.conf; then {RESTART}");
         let expected = ["Edit database.password", "Edit database.user", "Restart the connector"];
-        assert_eq!(labels("PG_LOGIN_REFUSED", remedy), expected);
+        assert_eq!(labels("PG_LOGIN_REFUSED", &remedy), expected);
     }
 
     #[test]
     fn an_edit_of_the_offset_becomes_one_planned_move() {
-        let remedy = "highwater connector stop a; highwater offsets set a lsn=0/9 --remove commit_lsn \
-            --allow-skip --reason 'bad value'; highwater connector resume a";
-        let planned = target("PG_VALUE_UNREADABLE", remedy);
+        let edit = OffsetEdit::default().set("lsn", "0/9").remove("commit_lsn").allow_skip();
+        let planned = target("PG_VALUE_UNREADABLE", &edit.because("bad value").while_stopped());
         assert_eq!((&*planned.to, &*planned.reason), ("commit_lsn=null lsn=0/9", "bad value"));
 
-        let planned =
-            target("CDC-6003", "highwater offsets set a --scn SCN --reason TEXT --resume");
+        let planned = target("CDC-6003", &OffsetEdit::resume_at_scn("SCN").because("TEXT").into());
         assert_eq!((planned.placeholder.as_deref(), &*planned.reason), (Some("SCN"), ""));
     }
 
     #[test]
     fn a_setting_that_must_precede_a_move_is_offered_alone() {
-        let remedy = "highwater connector patch a snapshot.mode=initial; highwater offsets set a \
-            --to snapshot --dry-run";
-        assert_eq!(labels("PG_SLOT_MISSING", remedy), ["Set snapshot.mode to initial"]);
+        let plan = OffsetEdit::start_over().action();
+        let remedy = advice!("{}; {plan}", Action::set("snapshot.mode", "initial"));
+        assert_eq!(labels("PG_SLOT_MISSING", &remedy), ["Set snapshot.mode to initial"]);
     }
 
     #[test]
     fn an_invalid_key_leads_to_the_editor_in_any_wording() {
-        assert_eq!(labels("CONFIG_INVALID", "change http.url"), ["Edit http.url"]);
+        assert_eq!(labels("CONFIG_INVALID", &"change http.url".into()), ["Edit http.url"]);
     }
 
     #[test]
-    fn a_name_cannot_add_an_action() {
-        for name in [
-            "highwater offsets set a --to snapshot",
-            "highwater connector patch a database.hostname=other",
-            "highwater connector patch b table.change.handling.mode=snapshot",
-            "\"x highwater connector restart a\"",
-            "`highwater connector restart a`",
-        ] {
-            assert_eq!(labels("PG_TABLE_CHANGED", &format!("exclude {name}; or wait")), [""; 0]);
-        }
+    fn neither_a_name_nor_another_connectors_action_adds_a_button() {
+        let name = "highwater connector restart a";
+        let remedy = advice!("exclude {name}; or {}", RESTART.of("b"));
+        assert_eq!(labels("PG_TABLE_CHANGED", &remedy), [""; 0]);
     }
 
     #[test]
     fn a_value_that_the_page_lacks_is_left_to_the_editor() {
         for value in ["PASSWORD", "other"] {
-            let remedy = format!("highwater connector patch a connection.password={value}");
+            let remedy = Action::set("connection.password", value).into();
             assert_eq!(labels("SQL_SINK_LOGIN_REFUSED", &remedy), ["Edit connection.password"]);
         }
     }

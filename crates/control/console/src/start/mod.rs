@@ -199,13 +199,12 @@ fn view(performed: &Performed) -> Value {
 
 fn error_view(error: &CommandError) -> Value {
     let remedy = &error.details.remedy;
-    json!({
+    remedy.form.set_in(json!({
         "code": error.code,
         "what": error.what,
         "kept": error.kept,
         "is_unchanged": error.details.is_unchanged,
-        "do": remedy.form,
         "sql": remedy.sql.join("\n"),
         "lists_findings": error.details.lists_source_findings,
-    })
+    }))
 }

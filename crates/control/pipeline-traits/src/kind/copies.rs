@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
 use highwater_api::snapshots::SnapshotCause;
-use highwater_connector::remedy::DISCARDS;
+use highwater_connector::advice;
+use highwater_connector::remedy::{Action, DISCARDS};
 use highwater_verify::Database;
 use http::Method;
 use serde_json::Value;
@@ -12,11 +13,12 @@ use serde_json::Value;
 use crate::connector::{Connectors, has_snapshot_rows, is_history};
 use crate::error::{CommandError, Exit};
 use crate::refill::{kept_rows_error, request_automatic_snapshots};
+use crate::remedy::Remedy;
 use crate::selection::{Narrowing, qualified, selected, with_present_names};
 use crate::server::status::{task_fact, tasks};
 use crate::server::tables::described_tables;
 use crate::server::{Server, path};
-use crate::text::{printable, shell_word};
+use crate::text::printable;
 
 const UNFILLED: &str = "lacks rows or values that are newly selected";
 
@@ -50,7 +52,7 @@ pub trait TargetCheck {
 }
 
 /// Returns the error for a copy that the operation cannot complete.
-pub fn incomplete(what: &str, remedy: String) -> CommandError {
+pub fn incomplete(what: &str, remedy: impl Into<Remedy>) -> CommandError {
     CommandError::new(Exit::Failed, "SNAPSHOT_INCOMPLETE", printable(what.as_bytes()))
         .kept("the pipeline, which continues to run")
         .remedy(remedy)
@@ -202,18 +204,14 @@ impl TargetCheck for Refill<'_> {
         let what = printable(format!("the copy of {first} {}", problem.text()).as_bytes());
         let tables: Vec<_> = problems.keys().cloned().collect();
         if !self.may_refill || self.refilled.is_some() {
-            let words: Vec<_> = tables.iter().map(|table| shell_word(table)).collect();
-            let mut remedy = format!(
-                "take a snapshot, {DISCARDS}: highwater snapshot {} {}",
-                names.source,
-                words.join(" ")
-            );
+            let snapshot = Action::Snapshot(tables.iter().map(ToString::to_string).collect());
+            let mut remedy = advice!("take a snapshot, {DISCARDS}: {}", snapshot.of(names.source));
             if *problem == Defect::CheckpointLost {
-                remedy = format!(
+                remedy = advice!(
                     "if the target is a folder, run this command on the server's machine; otherwise {remedy}"
                 );
             }
-            return Err(incomplete(&what, printable(remedy.as_bytes())));
+            return Err(incomplete(&what, remedy.map(|text| printable(text.as_bytes()))));
         }
 
         api.operator()

@@ -1,6 +1,7 @@
 //! A replication that is being checked and started, as its target sees it.
 
 use highwater_cdc::schema::FOLLOW_IDS_KEY;
+use highwater_connector::advice;
 use highwater_connector::remedy::Action;
 use highwater_verify::{Database, Listed};
 use serde_json::{Map, Value};
@@ -28,7 +29,7 @@ pub fn rejected(what: &str, remedy: impl Into<Remedy>) -> CommandError {
 }
 
 /// Returns the error for a name that another pipeline has. `alternative` is for the user of a command.
-pub fn name_taken(what: String, alternative: &str) -> CommandError {
+pub fn name_taken(what: String, alternative: impl Into<Remedy>) -> CommandError {
     let remedy = remedy![RENAME, " for a separate pipeline; or, ", alternative];
     CommandError::unchanged(Exit::Refused, "CONNECTOR_EXISTS", what)
         .remedy(remedy.in_file("give the destination or the pipeline another `name:`"))
@@ -198,10 +199,7 @@ impl Draft {
             let what = format!("connector {name} already exists, with another trail or target");
             return Err(name_taken(
                 what,
-                &format!(
-                    "to replace its target: {}",
-                    Action::Delete { drops_slot: false }.of(name)
-                ),
+                advice!("to replace its target: {}", Action::Delete { drops_slot: false }.of(name)),
             ));
         }
 

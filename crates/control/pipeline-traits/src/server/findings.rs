@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use highwater_connector::remedy::{
-    AS_ADMINISTRATOR, NEXT_STEP, RESTART_TASK, Subcommand, TASK_RETRIES, steps,
+    AS_ADMINISTRATOR, Action, Advice, NEXT_STEP, RESTART_TASK, TASK_RETRIES,
 };
 use serde::Deserialize;
 use serde_json::Value;
@@ -20,8 +20,8 @@ struct ReportedFinding {
     severity: Option<String>,
     code: Option<String>,
     what: Option<String>,
-    #[serde(rename = "do")]
-    remedy: Option<String>,
+    #[serde(flatten)]
+    remedy: Advice,
     sql: Option<String>,
 }
 
@@ -46,20 +46,24 @@ impl ReportedFinding {
     }
 
     /// Returns the remedy without its SQL, and without the steps that need a connector.
-    fn remedy_before_start(&self) -> String {
-        let remedy = or_dash(&self.remedy);
-        let needs_connector = |step: &str| {
-            Subcommand::Connector.is_in(step)
-                || TASK_RETRIES.is_in(step)
-                || RESTART_TASK.is_in(step)
+    fn remedy_before_start(&self) -> Advice {
+        let needs_connector = |clause: &Advice| {
+            clause.actions().any(Action::manages_connector)
+                || clause.has(TASK_RETRIES)
+                || clause.has(RESTART_TASK)
         };
-        let possible: Vec<&str> = steps(&remedy).filter(|step| !needs_connector(step)).collect();
+        let possible: Vec<_> = self.remedy.clauses().filter(|it| !needs_connector(it)).collect();
 
         // The SQL is shown separately.
-        let is_sql = |step: &&str| {
-            self.sql.as_ref().is_some_and(|sql| sql.contains(AS_ADMINISTRATOR.removed_from(step)))
+        let is_sql = |clause: &Advice| {
+            let statement = clause.strip_prefix(AS_ADMINISTRATOR.text()).unwrap_or(clause);
+            self.sql.as_ref().is_some_and(|sql| sql.contains(statement.trim_start()))
         };
-        if possible.iter().all(is_sql) { String::new() } else { possible.join(NEXT_STEP) }
+        if possible.iter().all(is_sql) {
+            Advice::default()
+        } else {
+            Advice::join(possible, NEXT_STEP)
+        }
     }
 }
 
@@ -124,7 +128,8 @@ fn refuse_errors(
         true => "fix the problems",
         false => "run this SQL in the database as an administrator, fix any other problems",
     };
-    let remedy = remedy![fix, ", then ", next].with_sql(sql);
+    let steps: Vec<_> = errors.iter().chain(warnings).flat_map(|it| it.remedy.steps()).collect();
+    let remedy = remedy![fix, ", then ", next].with_sql(sql).noting(&steps);
 
     let mut error = CommandError::unchanged(Exit::Failed, &or_dash(&first.code), what);
     error.details.lists_source_findings = role == "source";
@@ -138,25 +143,25 @@ pub fn keys(finding: &Value) -> impl Iterator<Item = &str> {
 
 /// Returns a finding about a connector that does not exist yet, with the remedy that applies then.
 pub fn before_start(finding: &Value) -> Value {
-    let mut adapted = finding.clone();
-    adapted["do"] = ReportedFinding::of(finding).remedy_before_start().into();
-    adapted
+    ReportedFinding::of(finding).remedy_before_start().set_in(finding.clone())
 }
 
 #[cfg(test)]
 mod tests {
+    use highwater_connector::advice;
+
     use super::*;
 
     #[test]
     fn a_remedy_loses_its_sql_and_the_steps_that_need_a_connector() {
         let restart = highwater_connector::remedy::RESTART;
         for (remedy, expected) in [
-            (format!("check the port; {TASK_RETRIES}"), "check the port"),
-            (format!("free space; then {RESTART_TASK}"), "free space"),
-            (format!("{AS_ADMINISTRATOR} GRANT A; GRANT B; then {restart}"), ""),
-            ("GRANT A; edit the file".to_owned(), "GRANT A; edit the file"),
+            (advice!("check the port; {TASK_RETRIES}"), "check the port"),
+            (advice!("free space; then {RESTART_TASK}"), "free space"),
+            (advice!("{AS_ADMINISTRATOR} <sql>GRANT A; GRANT B</sql>; then {restart}"), ""),
+            ("GRANT A; edit the file".into(), "GRANT A; edit the file"),
         ] {
-            let finding = serde_json::json!({ "do": remedy, "sql": "GRANT A;\nGRANT B;" });
+            let finding = remedy.set_in(serde_json::json!({ "sql": "GRANT A;\nGRANT B;" }));
             assert_eq!(before_start(&finding)["do"], expected);
         }
     }

@@ -16,6 +16,7 @@ pub mod watch;
 pub use typed::{decode, fetch, post, with_query};
 
 use async_trait::async_trait;
+use highwater_connector::remedy::Advice;
 use http::{Method, StatusCode};
 use serde_json::Value;
 
@@ -103,7 +104,7 @@ pub fn refusal(status: StatusCode, body: &Value, text: &str) -> CommandError {
     };
     let mut error = CommandError::new(exit_for(status), &code, what).kept(part("kept"));
     error.details.is_unchanged = status.is_client_error();
-    error.remedy(part("do"))
+    error.remedy(Advice::in_object(body))
 }
 
 fn exit_for(status: StatusCode) -> Exit {

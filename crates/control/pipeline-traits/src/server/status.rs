@@ -1,16 +1,14 @@
 //! Reads a connector's status. No I/O.
 
 use highwater_api::ConnectorState;
-use highwater_connector::remedy::{Subcommand, before_restart, followed_by};
+use highwater_connector::advice;
+use highwater_connector::remedy::{Action, Advice};
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::typed::or_default;
 use crate::error::{CommandError, Exit};
 use crate::text::items;
-
-/// State of a task that failed and is retried automatically.
-pub const RESTARTING: &str = "RESTARTING";
 
 /// The entry of a connector or of one task in a status. Every member may be missing.
 #[derive(Default, Deserialize)]
@@ -41,8 +39,8 @@ struct EntryError {
     code: String,
     what: String,
     kept: String,
-    #[serde(rename = "do")]
-    remedy: String,
+    #[serde(flatten)]
+    remedy: Advice,
 }
 
 impl StatusEntry {
@@ -127,12 +125,12 @@ pub fn failure(name: &str, status: &Value, retry: impl std::fmt::Display) -> Opt
     let EntryError { code, what, kept, remedy } = failed.highwater.error?;
 
     let (state, remedy) = if failed.state == Some(ConnectorState::Restarting) {
-        ("is not running yet", format!("{remedy}; if you change the configuration: {retry}"))
+        ("is not running yet", advice!("{remedy}; if you change the configuration: {retry}"))
     } else {
         // A restart alone does not apply a corrected file, so the command's own advice replaces it.
-        let fix = before_restart(&remedy, name);
-        let has_command = Subcommand::Connector.is_in(fix);
-        ("failed", if has_command { remedy.clone() } else { followed_by(fix, retry) })
+        let fix = remedy.before_restart(name);
+        let has_command = fix.actions().any(Action::manages_connector);
+        ("failed", if has_command { remedy } else { fix.followed_by(advice!("{retry}")) })
     };
 
     let what = format!("{name} {state}: {what}");

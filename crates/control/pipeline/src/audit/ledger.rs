@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
+use highwater_connector::remedy::Advice;
 use highwater_pipeline_traits::ConnectorState;
 use highwater_pipeline_traits::kind::Settings;
 use highwater_pipeline_traits::text::hex;
@@ -119,7 +120,17 @@ pub(super) struct Difference {
     /// Whether rows differ that are not listed. Only a scan can disprove that.
     pub(super) has_more: bool,
     pub(super) remedy: String,
+    /// The steps in the remedy.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) advised: Vec<serde_json::Value>,
     rechecked_at: i64,
+}
+
+impl Difference {
+    pub(super) fn advise(&mut self, remedy: &Advice) {
+        self.remedy = remedy.to_string();
+        self.advised = remedy.advised();
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]

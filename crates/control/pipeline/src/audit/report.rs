@@ -106,6 +106,7 @@ impl Difference {
             what: self.what(),
             rows: self.rows.iter().take(LISTED_ROWS).map(|row| self.row_text(row)).collect(),
             remedy: Some(self.remedy.clone()),
+            advised: self.advised.clone(),
         }
     }
 

@@ -8,6 +8,8 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant, SystemTime};
 
+use highwater_connector::advice;
+use highwater_connector::remedy::Advice;
 use highwater_connector::text::row_data;
 use highwater_pipeline_traits::connector::Pipeline;
 use highwater_pipeline_traits::kind::Verifier;
@@ -365,7 +367,7 @@ impl<S: AuditServer> AuditStep<'_, S> {
             self.speed.note_visit(entry, self.rows, self.meter.busy().saturating_sub(began));
         }
         if let Some(difference) = &mut entry.difference {
-            difference.remedy = self.remedy(plan, table, difference);
+            difference.advise(&self.remedy(plan, table, difference));
         }
 
         // A table in doubt is not repaired, because its copy may have the only good rows (rule R13).
@@ -378,7 +380,7 @@ impl<S: AuditServer> AuditStep<'_, S> {
         result
     }
 
-    fn remedy(&self, plan: &AuditPlan, table: &CopiedTable, difference: &Difference) -> String {
+    fn remedy(&self, plan: &AuditPlan, table: &CopiedTable, difference: &Difference) -> Advice {
         let report = difference.as_report(table.source(), table.target());
         remedy(&self.observation, &plan.all, &plan.stops, &report)
     }
@@ -649,14 +651,17 @@ pub(super) fn remedy(
     all: &[Listed],
     stops: &TableStops,
     report: &TableReport,
-) -> String {
+) -> Advice {
     let pipeline = observation.connectors();
     let advice = advice(&pipeline, all, stops, &[report]);
     let keeps_extra =
         report.counts[DifferenceKind::Extra as usize] > 0 && scope::kept_rows(&pipeline).is_some();
 
     if advice.has_snapshot && !keeps_extra && !observation.pipeline.reads_rows() {
-        format!("run highwater pipeline repair {}", shell_word(&pipeline.source.name))
+        advice!(
+            "run <command>highwater pipeline repair {}</command>",
+            shell_word(&pipeline.source.name)
+        )
     } else {
         advice.text
     }

@@ -302,7 +302,7 @@ impl<S: AuditServer> WholeTableStep<'_, S> {
         if let (Some(difference), Some(table)) = (&mut ledger.table(name).difference, table) {
             // The target's name is not known here, so the source's name is used for both.
             let report = difference.as_report(&table.name, &table.name);
-            difference.remedy = remedy(&self.observation, &tables.all, &tables.stops, &report);
+            difference.advise(&remedy(&self.observation, &tables.all, &tables.stops, &report));
         }
     }
 }

@@ -3,6 +3,7 @@
 use highwater_api::lifecycle::PipelineStatus;
 use highwater_api::topics::{PageEnd, Record, RecordPage};
 use highwater_cdc::repair;
+use highwater_connector::advice;
 use highwater_pipeline_traits::connector::Pipeline;
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::kind::{Marker, Phase};
@@ -180,8 +181,8 @@ impl CutoverRun<'_> {
         // A barrier would wait for as long as the source is unavailable.
         if let Err(error) = self.databases.reach_source().await {
             let delete = self.delete_command(marker, OldSource::Lost).await;
-            let remedy = format!(
-                "{}. If the source no longer exists, delete the pipeline instead:\n    {delete}",
+            let remedy = advice!(
+                "{}. If the source no longer exists, delete the pipeline instead:\n    <command>{delete}</command>",
                 error.remedy
             );
             return Err(error.remedy(remedy));

@@ -3,7 +3,8 @@
 //! Such a run never requests a snapshot, and it ends with a stopped sink whatever fails.
 
 use highwater_api::topics::{PageEnd, Record, RecordPage};
-use highwater_connector::remedy::Subcommand;
+use highwater_connector::advice;
+use highwater_connector::remedy::Action;
 use highwater_pipeline_traits::connector::Pipeline;
 use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::kind::{Marker, Phase, refused};
@@ -116,7 +117,7 @@ impl CutoverRun<'_> {
             let at = url_flag(self.api);
             error
                 .kept("the sink, which may still write to the live target")
-                .remedy(format!("highwater connector stop {sink}{at}"))
+                .remedy(advice!("<command>highwater connector stop {sink}{at}</command>"))
         })?;
         stored.map_err(|error| self.adapt_to_live_target(pipeline, marker, error))
     }
@@ -200,7 +201,8 @@ impl CutoverRun<'_> {
     ) -> CommandError {
         let error = error.kept("the target, which applications may be using; the sink is stopped");
         // Only a remedy that leads to a snapshot is replaced. A failed connector's remedy can be one.
-        if error.code != DIFFERENT && !Subcommand::Snapshot.is_in(&error.remedy) {
+        let advises_snapshot = error.remedy.actions().any(|it| matches!(it, Action::Snapshot(_)));
+        if error.code != DIFFERENT && !advises_snapshot {
             return error;
         }
         if !marker.was_done {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use aws_lc_rs::digest::{SHA256, digest};
+use highwater_connector::advice;
 use highwater_pipeline_traits::Client;
 use highwater_pipeline_traits::connector::{Connector, Pipeline};
 use highwater_pipeline_traits::error::{CommandError, Exit};
@@ -289,10 +290,10 @@ fn refuse_all(obstacles: &[CommandError]) -> Result<(), CommandError> {
         return Ok(());
     }
     let mut what = "a cut-over would fail".to_owned();
-    let mut remedy = format!("remove each obstacle, then {RETRY}");
+    let mut remedy = advice!("remove each obstacle, then {RETRY}");
     for (number, obstacle) in (1..).zip(obstacles) {
         what += &format!("\n  {number}. {}", obstacle.what);
-        remedy += &format!("\n  {number}. {}", obstacle.remedy);
+        remedy += advice!("\n  {number}. {}", obstacle.remedy);
     }
     Err(CommandError::new(Exit::Refused, CUTOVER_REFUSED, what)
         .kept(STILL_REPLICATING)

@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
+use highwater_connector::advice;
 use highwater_pipeline_traits::connector::Pipeline;
 use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::kind::{Marker, Rejected, refused};
@@ -71,7 +72,7 @@ impl CutoverRun<'_> {
         match (rejection, self.refuse_differences(pipeline, is_sink_stopped, rejected).await) {
             (Err(first), Err(second)) if first.code == second.code => Err(refused(
                 &format!("{}; and {}", first.what, second.what),
-                format!("{}\n{}", first.remedy, second.remedy),
+                advice!("{}\n{}", first.remedy, second.remedy),
             )),
             (first, second) => first.and(second),
         }

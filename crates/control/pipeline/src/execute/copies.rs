@@ -64,7 +64,7 @@ pub(super) async fn require_empty_trail(
     let what = format!(
         "topic {trail} holds the changes of an earlier connector, which would reach the target"
     );
-    Err(name_taken(what, &format!("highwater topic delete {trail} --yes{}", url_flag(api))))
+    Err(name_taken(what, format!("highwater topic delete {trail} --yes{}", url_flag(api))))
 }
 
 /// Returns true if a record has ever been written to the trail that a sink reads.

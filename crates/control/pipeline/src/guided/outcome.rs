@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use highwater_api::pipelines::{PipelineAnswer, WebhookTest};
+use highwater_connector::remedy::Advice;
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::operator::{Event, Message, Operator};
 use highwater_pipeline_traits::server::findings::before_start;
@@ -39,10 +40,11 @@ impl Outcome {
     pub fn of_json(json: &Value) -> Option<Self> {
         let answer = PipelineAnswer::deserialize(json).ok()?;
         let messages = answer.notes.iter().filter_map(|note| Event::Note(note).message()).collect();
-        let [code, what, kept, remedy] =
-            ["code", "what", "kept", "do"].map(|member| json[member].as_str().unwrap_or_default());
-        let error = (!code.is_empty())
-            .then(|| CommandError::new(Exit::Failed, code, what).kept(kept).remedy(remedy));
+        let [code, what, kept] =
+            ["code", "what", "kept"].map(|member| json[member].as_str().unwrap_or_default());
+        let error = (!code.is_empty()).then(|| {
+            CommandError::new(Exit::Failed, code, what).kept(kept).remedy(Advice::in_object(json))
+        });
         Some(Self { answer, error, messages, ..Self::default() })
     }
 }
@@ -80,7 +82,7 @@ impl Requester {
         let mut outcome = self.outcome.take();
         outcome.error = result.err().map(|mut error| {
             error.what = platform.redact(&error.what);
-            error.remedy = platform.redact(&error.remedy);
+            error.remedy = error.remedy.map(|text| platform.redact(text));
             error.details.remedy = error.details.remedy.map(|text| platform.redact(text));
             error
         });

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use highwater_api::lifecycle::{Effect, FileRequest, Phase, PipelinePlan, PlanState, PlanStep};
+use highwater_connector::advice;
 use highwater_pipeline_traits::ConnectorState;
 use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::remedy::RETRY;
@@ -110,8 +111,11 @@ fn changeable_pipeline(
     pipeline.require_features(context.kinds)?;
     pipeline.record.require_settled_source(name)?;
     if pipeline.record.phase == Phase::Deleting {
-        let remedy =
-            format!("highwater pipeline delete {}{}", shell_word(name), url_flag(context.api));
+        let remedy = advice!(
+            "<command>highwater pipeline delete {}{}</command>",
+            shell_word(name),
+            url_flag(context.api)
+        );
         return Err(refused(format!("the deletion of pipeline {name} has not finished"), remedy));
     }
     Ok(pipeline.clone())
@@ -131,7 +135,7 @@ pub fn is_last_applied(context: Context<'_>, spec: &PipelineSpec) -> Result<bool
 
     let wanted = Wanted::of(context, spec, true).map_err(|mut error| {
         error.what = context.platform.redact(&error.what);
-        error.remedy = context.platform.redact(&error.remedy);
+        error.remedy = error.remedy.map(|text| context.platform.redact(text));
         error
     })?;
 

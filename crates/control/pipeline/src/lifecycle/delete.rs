@@ -1,6 +1,7 @@
 //! Deletes a pipeline. Copied data stays.
 
 use highwater_api::lifecycle::{DeleteRequest, Phase, PipelinePlan, PlanState};
+use highwater_connector::advice;
 use highwater_pipeline_traits::TopicVerdicts;
 use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::kind::{Settings, require_class, setting};
@@ -102,8 +103,11 @@ async fn delete_only_record(
         || !pipeline.members.is_empty()
         || pipeline.record.removal.is_some()
     {
-        let remedy =
-            format!("highwater pipeline delete {}{}", shell_word(name), url_flag(host.api()));
+        let remedy = advice!(
+            "<command>highwater pipeline delete {}{}</command>",
+            shell_word(name),
+            url_flag(host.api())
+        );
         return Err(refused(format!("pipeline {name} has more than its record"), remedy));
     }
 

@@ -4,6 +4,7 @@
 use highwater_api::lifecycle::{FileRequest, Phase, PipelinePlan};
 use highwater_api::pipeline_edits::{EditRequest, NewDestination, SelectableTables, ShapeEdit};
 use highwater_api::pipelines::OfferedTable;
+use highwater_connector::advice;
 use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::selection::name_filter;
 use highwater_pipeline_traits::text::shell_word;
@@ -115,7 +116,7 @@ fn use_a_file_remedy(name: &str) -> String {
 }
 
 fn unknown_destination(name: &str, key: &str) -> CommandError {
-    let remedy = format!("highwater pipeline show {}", shell_word(name));
+    let remedy = advice!("<command>highwater pipeline show {}</command>", shell_word(name));
     refused(format!("pipeline {name} has no destination {key}"), remedy)
 }
 

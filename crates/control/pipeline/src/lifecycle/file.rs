@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use highwater_api::lifecycle::{FileRequest, PipelinePlan, PlanState};
+use highwater_connector::advice;
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::server::{Server, url_flag};
 use highwater_pipeline_traits::text::shell_word;
@@ -135,8 +136,8 @@ pub fn held(api: &dyn Server, path: &str, plan: &PipelinePlan) -> CommandError {
     let steps: Vec<_> = steps.map(|step| step.sentence.as_str()).collect();
     let what = format!("the change is held, because it needs consent: {}", steps.join(" "));
 
-    CommandError::unchanged(Exit::Refused, UNCONFIRMED, what).remedy(format!(
-        "to consent: highwater pipeline apply {} --yes{}",
+    CommandError::unchanged(Exit::Refused, UNCONFIRMED, what).remedy(advice!(
+        "to consent: <command>highwater pipeline apply {} --yes</command>{}",
         shell_word(path),
         url_flag(api)
     ))
@@ -182,11 +183,15 @@ async fn store_reason(
     let stored = context.platform.records().get(name).map(Record::read).unwrap_or_default();
     let mut record = stored.clone();
 
-    record.unapplied = reason.map(|error| UnappliedFile {
-        file: path.to_owned(),
-        code: error.code.clone(),
-        what: context.platform.redact(&error.what),
-        remedy: context.platform.redact(&error.remedy),
+    record.unapplied = reason.map(|error| {
+        let remedy = error.remedy.map(|text| context.platform.redact(text));
+        UnappliedFile {
+            file: path.to_owned(),
+            code: error.code.clone(),
+            what: context.platform.redact(&error.what),
+            remedy: remedy.to_string(),
+            advised: remedy.advised(),
+        }
     });
     if reason.is_none_or(|error| error.code != UNCONFIRMED) {
         record.held.clear();

@@ -2,6 +2,7 @@
 
 use highwater_api::lifecycle::{PartStatus, PipelineFile, PipelineList, PipelineStatus, Steered};
 use highwater_api::overview::{Condition, ServerOverview, StepKind};
+use highwater_connector::advice;
 use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::kind::{DOCUMENTS, DocumentOutline, OutlineMember, origin, setting};
 use highwater_pipeline_traits::server::{fetch, stream_path, url_flag};
@@ -61,8 +62,11 @@ pub(super) fn stored_spec(context: Context<'_>, pipeline: &Pipeline) -> Result<P
 
     let name = &pipeline.name;
     let source = pipeline.source.as_ref().ok_or_else(|| {
-        let remedy =
-            format!("highwater pipeline delete {}{}", shell_word(name), url_flag(context.api));
+        let remedy = advice!(
+            "<command>highwater pipeline delete {}{}</command>",
+            shell_word(name),
+            url_flag(context.api)
+        );
         refused(format!("the source of pipeline {name} was deleted"), remedy)
     })?;
     Ok(spec(context, pipeline, source))

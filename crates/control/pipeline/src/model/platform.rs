@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
 use highwater_api::events::PipelineEvent;
+use highwater_connector::remedy::{Advice, AdviceStep};
 use highwater_connector::{AllowedPaths, Problem, Routing};
 use highwater_pipeline_traits::LogInspector;
 use highwater_pipeline_traits::error::CommandError;
@@ -138,6 +139,7 @@ pub const fn with_log_inspector<'a>(
 pub struct Notes {
     all: RefCell<Vec<String>>,
     details: RefCell<Vec<String>>,
+    steps: RefCell<Vec<AdviceStep>>,
 }
 
 impl Notes {
@@ -150,14 +152,22 @@ impl Notes {
     pub fn details(&self) -> Vec<String> {
         self.details.borrow().clone()
     }
+
+    /// Joins a message with the steps that were reported beside the messages.
+    pub fn advice(&self, message: String) -> Advice {
+        Advice::new(message, self.steps.borrow().clone())
+    }
 }
 
 impl Operator for Notes {
     fn wording(&self, advice: Remedy) -> String {
-        advice.file
+        advice.file.to_string()
     }
 
     fn report(&self, event: Event<'_>) {
+        if let Event::Steps(advice) = event {
+            self.steps.borrow_mut().extend(advice.steps());
+        }
         let Some(message) = event.message() else { return };
         let note = message.to_string().trim().to_owned();
         let mut all = self.all.borrow_mut();

@@ -112,6 +112,9 @@ pub(crate) struct UnappliedFile {
     pub(crate) code: String,
     pub(crate) what: String,
     pub(crate) remedy: String,
+    /// The steps in the remedy.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) advised: Vec<serde_json::Value>,
 }
 
 /// One entry of a list that hides columns.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use highwater_connector::remedy::Advice;
 use serde::{Deserialize, Serialize};
 
 /// The stages of a recovery. Each can be repeated.
@@ -53,8 +54,8 @@ pub(crate) struct Recovery {
 pub(crate) struct Failure {
     pub(crate) code: String,
     pub(crate) what: String,
-    #[serde(rename = "do")]
-    pub(crate) remedy: String,
+    #[serde(flatten)]
+    pub(crate) remedy: Advice,
 }
 
 impl Recovery {

@@ -1,7 +1,7 @@
 //! Collects the obstacles in a file's source and targets, so that one attempt shows them all.
 
 use highwater_cdc::rules::SourceCatalog;
-use highwater_connector::FindingCause;
+use highwater_connector::{FindingCause, advice};
 use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::kind::REJECTED;
 use serde_json::json;
@@ -31,10 +31,10 @@ impl FileObstacles {
         let [first, _, ..] = &self.0[..] else { return self.0.pop().map_or(Ok(()), Err) };
 
         let mut what = format!("the pipeline has {} obstacles", self.0.len());
-        let mut remedy = "remove each obstacle".to_owned();
+        let mut remedy = advice!("remove each obstacle");
         for (number, obstacle) in (1..).zip(&self.0) {
             what += &format!("\n  ({number}) {}", obstacle.what);
-            remedy += &format!("\n  ({number}) {}", obstacle.remedy);
+            remedy += advice!("\n  ({number}) {}", obstacle.remedy);
         }
         let mut error = CommandError::unchanged(first.exit, &first.code, what).remedy(remedy);
         error.details.lacks_old_rows = first.details.lacks_old_rows;

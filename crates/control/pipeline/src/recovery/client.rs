@@ -5,6 +5,7 @@ use std::time::Duration;
 use highwater_api::lifecycle::{
     Effect, PipelinePlan, PipelineStatus, PlanState, PlanStep, RecoverRequest,
 };
+use highwater_connector::advice;
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::kind::REJECTED;
 use highwater_pipeline_traits::server::status::telling;
@@ -58,7 +59,7 @@ pub async fn recover_and_wait(
             PlanState::Planned if plans.len() == MAX_PLANS => {
                 let what = format!("pipeline {} keeps losing its position", safe(&plan.name));
                 return Err(CommandError::new(Exit::Failed, "CONNECTOR_NOT_RUNNING", what)
-                    .remedy("find the cause with highwater doctor"));
+                    .remedy(advice!("find the cause with <command>highwater doctor</command>")));
             }
             PlanState::Planned => {
                 plan.notes.extend(differences(api, &plan).await);

@@ -22,6 +22,7 @@ mod takeover;
 mod tests;
 
 use highwater_api::lifecycle::{Effect, Phase, PipelinePlan, PlanState, RecoverRequest};
+use highwater_connector::advice;
 use highwater_pipeline_traits::Client;
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::server::url_flag;
@@ -140,8 +141,11 @@ async fn find(context: Context<'_>, name: &str) -> Result<Pipeline> {
     pipeline.record.require_known(name)?;
     pipeline.require_features(context.kinds)?;
     if pipeline.source.is_none() || pipeline.record.phase == Phase::Deleting {
-        let remedy =
-            format!("highwater pipeline delete {}{}", shell_word(name), url_flag(context.api));
+        let remedy = advice!(
+            "<command>highwater pipeline delete {}{}</command>",
+            shell_word(name),
+            url_flag(context.api)
+        );
         return Err(refused(format!("pipeline {name} is partly deleted"), remedy));
     }
     Ok(pipeline.clone())

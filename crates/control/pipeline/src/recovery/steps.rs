@@ -2,6 +2,7 @@
 
 use highwater_api::moves::{MoveApproval, MovePlan, MoveRequest, MoveResult};
 use highwater_api::topics::SourceTables;
+use highwater_connector::remedy::Advice;
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::server::tables::request_snapshots;
 use highwater_pipeline_traits::server::{Server, configs, fetch, own_path, post, watch};
@@ -161,9 +162,12 @@ async fn move_sink(api: &dyn Server, sink: &str, to: &str, recovery: &Recovery) 
 async fn move_to(api: &dyn Server, name: &str, to: &str, recovery: &Recovery) -> Result<()> {
     let request = MoveRequest { to: to.to_owned(), ..Default::default() };
     let plan: MovePlan = post(api, &own_path(name, "/offsets/plan"), &request).await?;
-    if let Some(refusal) = plan.refused.map(|error| error.details()) {
-        return Err(CommandError::unchanged(Exit::Refused, &refusal.code, refusal.what)
-            .remedy(refusal.remedy.unwrap_or_default()));
+    if let Some(refusal) = plan.refused {
+        let remedy = Advice::in_object(refusal.members());
+        let refusal = refusal.details();
+        return Err(
+            CommandError::unchanged(Exit::Refused, &refusal.code, refusal.what).remedy(remedy)
+        );
     }
 
     let cause =

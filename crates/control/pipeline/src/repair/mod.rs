@@ -18,7 +18,8 @@ use std::time::Duration;
 
 use highwater_api::repair::{RepairMethod, TableRepair};
 use highwater_cdc::repair::Repair;
-use highwater_connector::remedy::{Action, DISCARDS};
+use highwater_connector::advice;
+use highwater_connector::remedy::{Action, Advice, DISCARDS};
 use highwater_pipeline_traits::endpoint::STATEMENT_TIMEOUT;
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::kind::DocumentOutline;
@@ -60,8 +61,8 @@ pub struct Plan {
 }
 
 /// Returns the error for a repair that cannot be planned.
-pub fn refused(what: impl Into<String>, remedy: String) -> CommandError {
-    CommandError::unchanged(Exit::Refused, REFUSED, what).remedy(remedy)
+pub fn refused(what: impl Into<String>, remedy: impl Into<Advice>) -> CommandError {
+    CommandError::unchanged(Exit::Refused, REFUSED, what).remedy(remedy.into())
 }
 
 fn cut_over_error() -> CommandError {
@@ -76,7 +77,7 @@ fn repair_failed(hindrance: Hindrance) -> CommandError {
     | Hindrance::Login(_, what)) = hindrance;
     CommandError::new(Exit::Failed, "REPAIR_FAILED", what)
         .kept("the rows that were already repaired")
-        .remedy("check highwater status, and repair again")
+        .remedy(advice!("check <command>highwater status</command>, and repair again"))
 }
 
 /// Plans the repair of a comparison's differences. Changes nothing.
@@ -106,8 +107,9 @@ pub async fn plan(server: &impl AuditServer, findings: &Findings) -> Result<Plan
     } else if let Some(reason) = scope::obstacle(&pipeline, &observation.captured) {
         let source = shell_word(&pipeline.source.name);
         let what = format!("the copy may differ on purpose, because {reason}");
-        let remedy =
-            format!("to copy a table again, {DISCARDS}, run highwater snapshot {source} TABLE");
+        let remedy = advice!(
+            "to copy a table again, {DISCARDS}, run <command>highwater snapshot {source} TABLE</command>"
+        );
         return Err(refused(what, remedy));
     }
 

@@ -1,5 +1,6 @@
 //! Checks a request for the rebuild of a sink's tables, which `highwater_sink_task` carries out.
 
+use highwater_connector::advice;
 use highwater_connector::remedy::Action;
 use highwater_pipeline_traits::endpoint::STATEMENT_TIMEOUT;
 use highwater_pipeline_traits::error::CommandError;
@@ -25,7 +26,7 @@ pub async fn check_rebuild(server: &impl AuditServer) -> Result<(), CommandError
     if let Some(reason) = obstacle {
         let sink = &pipeline.sink.name;
         let what = format!("the tables of {} cannot be rebuilt, because {reason}", safe(sink));
-        let remedy = format!(
+        let remedy = advice!(
             "follow another remedy of {}. To replace an Iceberg table \
              yourself, drop it with all its rows, restart the sink, and request a snapshot",
             Action::Show.of(sink)

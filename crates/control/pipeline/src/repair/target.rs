@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use highwater_api::target::{SinkTarget, TableState};
+use highwater_connector::remedy::Advice;
 use highwater_pipeline_traits::Client;
 use highwater_pipeline_traits::endpoint::STATEMENT_TIMEOUT;
 use highwater_pipeline_traits::error::{CommandError, Exit};
@@ -81,7 +82,7 @@ fn stale_tables(report: SinkTarget) -> Result<BTreeSet<String>, CommandError> {
     if let Some(error) = report.feeds.iter().find_map(|feed| feed.error.as_ref()) {
         let details = error.details();
         let failure = CommandError::unchanged(Exit::Unreachable, &details.code, details.what);
-        return Err(failure.remedy(details.remedy.unwrap_or_default()));
+        return Err(failure.remedy(Advice::in_object(error.members())));
     }
 
     let tables = report.feeds.into_iter().flat_map(|feed| feed.tables);

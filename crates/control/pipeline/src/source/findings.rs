@@ -1,7 +1,8 @@
 //! Interprets the findings of a source's checks. No I/O.
 
 use highwater_connector::definitions::NOT_CAPTURED;
-use highwater_connector::{FindingCause, SourceKind};
+use highwater_connector::remedy::Advice;
+use highwater_connector::{FindingCause, SourceKind, advice};
 use highwater_database::postgres::code::TLS_HANDSHAKE;
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::operator::Operator;
@@ -32,8 +33,8 @@ struct CheckFinding {
     what: Option<String>,
     #[serde(deserialize_with = "or_default")]
     reason: Option<String>,
-    #[serde(rename = "do", deserialize_with = "or_default")]
-    remedy: Option<String>,
+    #[serde(flatten)]
+    remedy: Advice,
     /// The configuration keys that it concerns.
     #[serde(deserialize_with = "or_default")]
     keys: Vec<String>,
@@ -159,8 +160,8 @@ impl FindingsReview {
     pub(super) fn report_other_warnings(&self, operator: &dyn Operator) {
         for finding in self.decoded().filter(|it| it.is_warning() && !it.has_own_report()) {
             let what = safe(or_dash(&finding.what));
-            let remedy = safe(or_dash(&finding.remedy));
-            operator.warn(&format!("{what}; {remedy}"));
+            let remedy = finding.remedy.map(|text| safe(text));
+            operator.advise(&advice!("{what}; {remedy}"));
         }
     }
 
@@ -170,8 +171,8 @@ impl FindingsReview {
         let report = |finding: CheckFinding| {
             let what = safe(or_dash(&finding.what));
             let reason = safe(or_dash(&finding.reason));
-            let remedy = safe(or_dash(&finding.remedy));
-            operator.warn(&format!("{what}; {reason}; {remedy}"));
+            let remedy = finding.remedy.map(|text| safe(text));
+            operator.advise(&advice!("{what}; {reason}; {remedy}"));
             what
         };
         self.decoded().filter(|finding| finding.has_code(NOT_CAPTURED)).map(report).collect()
@@ -181,7 +182,7 @@ impl FindingsReview {
     pub(super) fn report_extension_tables(&self, operator: &dyn Operator) {
         for finding in self.decoded().filter(|it| it.is_about(EXTENSION_TABLES)) {
             let what = safe(or_dash(&finding.what));
-            let remedy = safe(or_dash(&finding.remedy));
+            let remedy = finding.remedy.map(|text| safe(text));
             operator.note(&format!("{what}; {remedy}"));
         }
     }
@@ -193,7 +194,7 @@ impl FindingsReview {
             if finding.is_note() {
                 operator.note(&what);
             } else {
-                operator.warn(&format!("{what}; {}", or_dash(&finding.remedy)));
+                operator.advise(&advice!("{what}; {}", finding.remedy));
             }
         }
     }
@@ -202,8 +203,8 @@ impl FindingsReview {
     pub(super) fn report_tls_fallback(&self, operator: &dyn Operator) {
         for finding in self.decoded().filter(|it| it.has_code(TLS_HANDSHAKE) && it.is_warning()) {
             let what = safe(or_dash(&finding.what));
-            let remedy = safe(or_dash(&finding.remedy));
-            operator.warn(&format!("{what}; {remedy}"));
+            let remedy = finding.remedy.map(|text| safe(text));
+            operator.advise(&advice!("{what}; {remedy}"));
         }
     }
 

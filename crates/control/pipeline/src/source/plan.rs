@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 
 use highwater_cdc::filter::{as_required, is_optional_column};
-use highwater_connector::{UrlForm, UrlSettings, patterns};
+use highwater_connector::remedy::Action;
+use highwater_connector::{UrlForm, UrlSettings, advice, patterns};
 use highwater_database::{unwrapped_url, url_scheme};
 use highwater_pipeline_traits::endpoint::invalid_url;
 use highwater_pipeline_traits::error::{CommandError, Exit};
@@ -269,10 +270,8 @@ impl SourceConfigBuilder {
         {
             let name = &self.name;
             let what = format!("connector {name} already exists, with another {key}");
-            return Err(CommandError::unchanged(Exit::Refused, "CONNECTOR_EXISTS", what).remedy(format!(
-                "add --name NAME to capture this database too; if the database has moved, change the \
-                 connector with highwater connector patch {name} KEY=VALUE"
-            )));
+            return Err(CommandError::unchanged(Exit::Refused, "CONNECTOR_EXISTS", what).remedy(advice!( "add --name NAME to capture this database too; if the database has moved, change the \
+                 connector with {}", Action::set("KEY", "VALUE").of(name))));
         }
 
         if stored.is_some() && !writes_trail(&config) {

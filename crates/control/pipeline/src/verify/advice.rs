@@ -1,7 +1,7 @@
 //! Chooses the advice for tables that differ. No I/O.
 
-use highwater_connector::SnapshotGap;
-use highwater_connector::remedy::DISCARDS;
+use highwater_connector::remedy::{Action, Advice, DISCARDS};
+use highwater_connector::{SnapshotGap, advice};
 use highwater_pipeline_traits::connector::{Connector, Pipeline, is_merging};
 use highwater_pipeline_traits::selection::{qualified, selected};
 use highwater_pipeline_traits::text::shell_word;
@@ -12,8 +12,8 @@ use super::stops::{TableStops, stop_of};
 pub(crate) const SKIPS_ROWS: &str = "the settings skip existing rows";
 
 /// Advice on repairing tables that differ.
-pub(crate) struct Advice {
-    pub(crate) text: String,
+pub(crate) struct RepairAdvice {
+    pub(crate) text: Advice,
     /// Whether the text recommends a snapshot. The console then offers a button for it.
     pub(crate) has_snapshot: bool,
 }
@@ -25,17 +25,17 @@ pub(crate) fn advice(
     tables: &[Listed],
     stops: &TableStops,
     different: &[&TableReport],
-) -> Advice {
+) -> RepairAdvice {
     let captured = selected(&pipeline.source.config, tables).unwrap_or_else(|_| tables.to_vec());
-    let mut sentences = Vec::new();
+    let mut sentences = Vec::<Advice>::new();
     let mut repairable = Vec::new();
     for report in different {
         let name = &report.source;
         let is_captured =
             captured.iter().any(|table| table.name == *name || table.ancestors.contains(name));
         match obstacle(pipeline, stops, report, is_captured) {
-            Some(sentence) => sentences.push(sentence),
-            None => repairable.push(shell_word(&qualified(name))),
+            Some(sentence) => sentences.push(sentence.into()),
+            None => repairable.push(qualified(name)),
         }
     }
 
@@ -45,19 +45,16 @@ pub(crate) fn advice(
         sentences.push(
             "a row that an access rule hides from the source's user is also extra, and a snapshot \
              removes it from every copy"
-                .to_owned(),
+                .into(),
         );
     }
 
-    if !repairable.is_empty() {
-        sentences.push(format!(
-            "check with highwater status that the pipeline runs without lag; to copy the rows \
-                 again, {DISCARDS}, run highwater snapshot {} {}",
-            shell_word(&pipeline.source.name),
-            repairable.join(" ")
-        ));
+    let has_snapshot = !repairable.is_empty();
+    if has_snapshot {
+        sentences.push(advice!( "check with <command>highwater status</command> that the pipeline runs without lag; to copy the rows \
+                 again, {DISCARDS}, run {}", Action::Snapshot(repairable).of(&pipeline.source.name)));
     }
-    Advice { text: sentences.join("; "), has_snapshot: !repairable.is_empty() }
+    RepairAdvice { text: Advice::join(sentences, "; "), has_snapshot }
 }
 
 /// Returns true if a row that the source's user may not read looks like a deleted one.
@@ -237,7 +234,7 @@ mod tests {
         let pipeline = Pipeline::new(connector(json!({})), connector(json!({})));
         let stops = [("s.t".to_owned(), "table t is stopped".to_owned())].into();
 
-        let Advice { text, has_snapshot } = advice(&pipeline, &tables, &stops, &[&report]);
+        let RepairAdvice { text, has_snapshot } = advice(&pipeline, &tables, &stops, &[&report]);
         assert_eq!(text, "table t is stopped");
         assert!(!has_snapshot);
     }
@@ -250,7 +247,7 @@ mod tests {
         for (sink, expected) in [(json!({}), true), (json!({ "schema.evolution": "none" }), false)]
         {
             let pipeline = Pipeline::new(connector(json!({})), connector(sink));
-            let Advice { text, has_snapshot } =
+            let RepairAdvice { text, has_snapshot } =
                 advice(&pipeline, &tables, &TableStops::new(), &[&report]);
             assert_eq!(has_snapshot, expected, "{text}");
             assert_eq!(text.ends_with("highwater snapshot shop s.t"), expected, "{text}");

@@ -9,7 +9,7 @@ use highwater_api::problem::ErrorObject;
 use highwater_api::repair::RebuildStatus;
 use highwater_api::verify::{FinishedComparison, TableRemedy, VerifyState};
 use highwater_cdc::decode::JournalField;
-use highwater_connector::{TableDescription, UrlForm, name_parts};
+use highwater_connector::{TableDescription, UrlForm, advice, name_parts};
 use highwater_database::Address;
 use highwater_pipeline_traits::connector::{
     Connector, Connectors, Pipeline, is_history, is_merging,
@@ -32,7 +32,7 @@ use highwater_verify::{
 };
 use serde_json::json;
 
-use super::advice::{Advice, advice, obstacle_in_settings};
+use super::advice::{RepairAdvice, advice, obstacle_in_settings};
 use super::cascades::pending_cascades;
 use super::rows::{RowLogin, UncapturedColumns, prefixed_lists};
 use super::stops::table_stops;
@@ -212,7 +212,7 @@ impl StoredPipeline {
         let compared = Box::pin(self.compare(api, host, &pipeline, settings, recheck)).await;
         let (mut comparison, all) = compared.map_err(|mut error| {
             error.what = redact(&error.what);
-            let remedy = redact(&error.details.remedy.form);
+            let remedy = error.details.remedy.form.map(redact);
             error.remedy(remedy)
         })?;
         for error in comparison.reports.iter_mut().filter_map(|report| report.error.as_mut()) {
@@ -499,8 +499,8 @@ fn finished_comparison(
     // A repair fixes whatever a snapshot does, and spares the other readers.
     if can_repair && result.tables.iter().flat_map(|it| &it.remedy).any(|it| it.snapshot) {
         error = error.map(|error| {
-            let remedy = format!(
-                "run highwater pipeline repair {}, which corrects only this copy; if that does not \
+            let remedy = advice!(
+                "run <command>highwater pipeline repair {}</command>, which corrects only this copy; if that does not \
                  help, {}",
                 shell_word(&pipeline.source.name),
                 error.remedy
@@ -524,8 +524,8 @@ fn table_remedy(
     report: &TableReport,
 ) -> TableRemedy {
     let advice = match comparison.is_cut_over {
-        true => Advice { text: CUT_OVER.to_owned(), has_snapshot: false },
+        true => RepairAdvice { text: CUT_OVER.into(), has_snapshot: false },
         false => advice(pipeline, all, &comparison.stops, &[report]),
     };
-    TableRemedy { snapshot: advice.has_snapshot, action: advice.text }
+    TableRemedy { snapshot: advice.has_snapshot, action: advice.text.to_string() }
 }

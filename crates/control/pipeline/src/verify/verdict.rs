@@ -29,9 +29,11 @@ pub(crate) fn outcome(
     if !different.is_empty() {
         let what = format!("{} of {} tables differ", different.len(), comparison.reports.len());
         let advice = match pipeline {
-            _ if comparison.is_cut_over => CUT_OVER.to_owned(),
-            Some(pipeline) => safe(advice(pipeline, tables, &comparison.stops, &different).text),
-            None => general_advice(&different),
+            _ if comparison.is_cut_over => CUT_OVER.into(),
+            Some(pipeline) => {
+                advice(pipeline, tables, &comparison.stops, &different).text.map(|text| safe(text))
+            }
+            None => general_advice(&different).into(),
         };
         return Err(CommandError::unchanged(Exit::Failed, DIFFERENT, what).remedy(advice));
     }

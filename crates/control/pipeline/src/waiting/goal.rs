@@ -2,8 +2,8 @@
 //! (rule U7).
 
 use highwater_api::snapshots::{SnapshotProgress, SnapshotState, StaleTable, TableSnapshot};
-use highwater_connector::CONNECTOR_NAME;
-use highwater_connector::remedy::for_stale_tables;
+use highwater_connector::advice;
+use highwater_connector::remedy::{Action, for_stale_tables};
 use highwater_pipeline_traits::Client;
 use highwater_pipeline_traits::connector::Connectors;
 use highwater_pipeline_traits::endpoint::{Endpoint, STATEMENT_TIMEOUT};
@@ -11,7 +11,7 @@ use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::kind::{TargetCheck, TargetState};
 use highwater_pipeline_traits::selection::Narrowing;
 use highwater_pipeline_traits::server::{Server, decode, fetch, own_path};
-use highwater_pipeline_traits::text::{or_dash, printable, shell_word};
+use highwater_pipeline_traits::text::{or_dash, printable};
 use tokio::time::Instant;
 
 use super::catch_up::{self, POLL_INTERVAL, UNSUPPORTED, pause_since, through_outage};
@@ -188,12 +188,11 @@ fn stale_table_error(source: &str, entry: &StaleTable) -> CommandError {
 
 fn incomplete(source: &str, table: &str, state: &SnapshotState, reason: &str) -> CommandError {
     let what = format!("the snapshot of {table} is {state}: {reason}");
-    let snapshot = format!("highwater snapshot {source} {}", shell_word(table));
-    let remedy = for_stale_tables([reason], snapshot).replacen(CONNECTOR_NAME, source, 1);
+    let remedy = for_stale_tables([reason], &Action::snapshot(table)).of(source);
 
     CommandError::new(Exit::Failed, "SNAPSHOT_INCOMPLETE", printable(what.as_bytes()))
         .kept("the pipeline, which continues to run")
-        .remedy(format!("fix the cause, then {remedy}"))
+        .remedy(advice!("fix the cause, then {remedy}"))
 }
 
 #[cfg(test)]

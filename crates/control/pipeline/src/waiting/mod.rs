@@ -11,12 +11,13 @@ pub use catch_up::POLL_INTERVAL;
 
 use std::time::Duration;
 
+use highwater_connector::remedy::Action;
 use highwater_pipeline_traits::connector::Connector;
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::remedy::RETRY;
 use highwater_pipeline_traits::server::Server;
 use highwater_pipeline_traits::server::status::failure;
-use highwater_pipeline_traits::text::{safe, shell_word};
+use highwater_pipeline_traits::text::safe;
 use highwater_pipeline_traits::{Client, ConnectorState, reads_only};
 use serde_json::json;
 
@@ -107,7 +108,7 @@ pub(crate) async fn halted(api: &dyn Server, sink: &str) -> CommandError {
         if state.is_inactive() {
             let what = format!("{} is {state}, so the target cannot catch up", safe(sink));
             return CommandError::unchanged(Exit::Refused, "CONNECTOR_NOT_RUNNING", what)
-                .remedy(format!("highwater connector resume {}", shell_word(sink)));
+                .remedy(Action::Resume.of(sink));
         }
     }
 }

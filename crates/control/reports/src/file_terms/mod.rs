@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_api::overview::ConnectorOverview;
 use highwater_connector::Finding;
+use highwater_connector::remedy::Advice;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -22,6 +23,7 @@ use serde_json::{Value, json};
 pub(crate) use wording::Wording;
 
 /// A pipeline's file, as its remedies refer to it.
+#[derive(Clone)]
 pub struct FileTerms {
     pipeline: String,
     path: String,
@@ -59,8 +61,8 @@ impl FileTerms {
     }
 
     /// Rewrites an error or a note of an operation on the pipeline, such as a plan.
-    pub fn remedy(&self, text: &str) -> String {
-        Wording::Operation(self).reword(text)
+    pub fn remedy(&self, advice: &Advice) -> Advice {
+        Wording::Operation(self).reword(advice)
     }
 
     /// Rewrites the remedy of any finding.
@@ -83,21 +85,39 @@ impl FileTerms {
         self.reword_object(&mut entry.error);
         self.reword_object(&mut entry.hold);
 
-        let tables = entry.audit.iter_mut().flat_map(|audit| &mut audit.tables);
-        let warnings =
-            entry.warning_details.iter_mut().map(|it| &mut it.text).chain(&mut entry.warnings);
-        for text in tables.flat_map(|table| &mut table.remedy).chain(warnings) {
-            *text = Wording::File(self).reword(text);
+        for table in entry.audit.iter_mut().flat_map(|audit| &mut audit.tables) {
+            if let Some(text) = &mut table.remedy {
+                self.reword_text(text, &mut table.advised);
+            }
         }
+
+        let mut reworded = BTreeMap::new();
+        for details in &mut entry.warning_details {
+            let original = details.text.clone();
+            self.reword_text(&mut details.text, &mut details.advised);
+            reworded.insert(original, &details.text);
+        }
+        for text in &mut entry.warnings {
+            if let Some(new) = reworded.get(text) {
+                text.clone_from(new);
+            }
+        }
+    }
+
+    fn reword_text(&self, text: &mut String, advised: &mut Vec<Value>) {
+        let advice = Wording::File(self).reword(&Advice::received(&*text, advised));
+        (*text, *advised) = (advice.to_string(), advice.advised());
     }
 
     /// Rewrites the member `do` of an object whose other members are not known.
     fn reword_object<T: Serialize + DeserializeOwned>(&self, object: &mut T) {
-        let mut members = json!(object);
-        let Some(Value::String(remedy)) = members.get_mut("do") else { return };
-        *remedy = Wording::File(self).reword(remedy);
+        let members = json!(object);
+        if !members["do"].is_string() {
+            return;
+        }
 
-        if let Ok(reworded) = serde_json::from_value(members) {
+        let remedy = Wording::File(self).reword(&Advice::in_object(&members));
+        if let Ok(reworded) = serde_json::from_value(remedy.set_in(members)) {
             *object = reworded;
         }
     }

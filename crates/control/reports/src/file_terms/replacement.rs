@@ -31,21 +31,8 @@ pub(super) struct FileEdit {
 
 impl FileTerms {
     /// Returns `None` if the command is right for a file's user too, or is about another pipeline.
-    pub(super) fn replacement(&self, advised: &AdvisedAction) -> Option<Replacement> {
-        let mut replacement = self.replace_action(advised)?;
-        let command = match &mut replacement {
-            Replacement::Command(command) => command,
-            Replacement::Edit(edit) => &mut edit.apply_command,
-        };
-
-        // Without the flag, the new command would reach another server.
-        let flags = advised.command.strip_prefix(advised.action.of(&advised.connector).as_str());
-        command.extend(flags.filter(|flags| flags.starts_with(" --url ")));
-        Some(replacement)
-    }
-
-    fn replace_action(&self, advised: &AdvisedAction) -> Option<Replacement> {
-        let connector: &str = match advised.connector.as_str() {
+    pub(super) fn replacement(&self, advised: &AdvisedAction<'_>) -> Option<Replacement> {
+        let connector: &str = match advised.connector {
             // The checks of a plan run before the source has a name.
             CONNECTOR_NAME => &self.pipeline,
             name if self.has(name) => name,
@@ -55,7 +42,7 @@ impl FileTerms {
         let part = self.describe(connector);
         let path = &self.path;
 
-        let instruction = match &advised.action {
+        let instruction = match advised.action {
             Action::Show => return Some(self.command("show", "")),
             Action::Restart if is_source => return Some(self.command("restart", " --source")),
             Action::Restart => {

@@ -1,5 +1,5 @@
 use highwater_connector::remedy::{Action, Advice, RESTART_TASK, TASK_RETRIES};
-use highwater_connector::{CONNECTOR_NAME, Severity};
+use highwater_connector::{CONNECTOR_NAME, Severity, advice};
 
 use super::*;
 
@@ -16,7 +16,7 @@ fn a_patch_becomes_lines_and_the_other_steps_stay() {
     let others = "; highwater snapshot shop public.t; or, see `highwater doctor`";
     let lines = "destinations:\n      copy:\n        password: P\n        settings:\n          a.b: \"null\"";
     assert_eq!(
-        terms().remedy(&format!("to skip, run {patch}{others}")),
+        terms().remedy(&advice!("to skip, run {patch}{others}")),
         format!("to skip, put these lines into /f.yaml:\n    {lines}\n  {APPLY}{others}")
     );
 }
@@ -49,7 +49,8 @@ fn a_change_of_something_that_the_file_lacks_keeps_its_command() {
         format!("remove own from the source in /f.yaml, {APPLY}")
     );
 
-    let quoted = format!("table \"{}\"", Action::set("k", "v").of("shop"));
+    // A name that looks like a command is only text.
+    let quoted = advice!("table {}", Action::set("k", "v").of("shop").as_str());
     for kept in [unset("patched"), Action::set("k", "v").of("shop-by-hand"), quoted] {
         assert_eq!(terms().remedy(&kept), kept);
     }
@@ -90,7 +91,7 @@ fn a_replaced_command_keeps_its_server() {
     let url = " --url http://127.0.0.1:9000";
     for action in [Action::set("a.b", "c"), Action::Restart, Action::Show] {
         let command = action.of("shop");
-        assert_eq!(terms().remedy(&format!("{command}{url}")), terms().remedy(&command) + url);
+        assert_eq!(terms().remedy(&advice!("{command}{url}")), terms().remedy(&command).then(url));
     }
 }
 
@@ -102,8 +103,8 @@ fn no_remedy_of_a_file_names_a_connector_or_a_task() {
     actions.push(Action::Delete { drops_slot: false });
 
     for action in actions {
-        for command in [action.of("shop"), action.of("shop-copy"), action.to_string()] {
-            let worded = terms().remedy(&format!("{TASK_RETRIES}; {RESTART_TASK} ({command})"));
+        for command in [action.of("shop"), action.of("shop-copy"), action.into()] {
+            let worded = terms().remedy(&advice!("{TASK_RETRIES}; {RESTART_TASK} ({command})"));
             assert!(!worded.contains("connector") && !worded.contains("task"), "{worded}");
         }
     }
@@ -111,15 +112,16 @@ fn no_remedy_of_a_file_names_a_connector_or_a_task() {
 
 #[test]
 fn the_steps_are_the_text_and_name_what_a_button_acts_on() {
-    let advice = Advice::new("fix it, then ")
-        .run(Action::Restart, "shop-copy")
-        .text("; or ")
-        .run(Action::snapshot("s.t"), "shop");
+    let advice = advice!(
+        "fix it, then run {}; or run {}",
+        Action::Restart.of("shop-copy"),
+        Action::snapshot("s.t").of("shop")
+    );
     let printed = Wording::File(&terms()).print(&advice);
 
     let restart = "highwater pipeline restart shop --destination shop-copy";
     let snapshot = "highwater snapshot shop s.t";
-    assert_eq!(printed.text, format!("fix it, then run {restart}; or run {snapshot}"));
+    assert_eq!(printed.advice, format!("fix it, then run {restart}; or run {snapshot}"));
     assert_eq!(
         json!(printed.steps),
         json!([
@@ -129,17 +131,17 @@ fn the_steps_are_the_text_and_name_what_a_button_acts_on() {
             { "kind": "snapshot", "text": snapshot, "part": "shop", "tables": ["s.t"] },
         ])
     );
-    assert_eq!(Wording::Commands.print(&advice).text, advice.to_string());
-    assert!(Wording::Commands.print(&Advice::new("wait")).steps.is_empty());
+    assert_eq!(Wording::Commands.print(&advice).advice, advice.to_string());
+    assert!(Wording::Commands.print(&Advice::from("wait")).steps.is_empty());
 }
 
 #[test]
 fn another_connectors_finding_changes_only_where_it_advises_the_file() {
-    let remedy = format!("{}; {RESTART_TASK} ({CONNECTOR_NAME})", Action::Update.of("shop"));
+    let remedy = advice!("{}; {RESTART_TASK} ({CONNECTOR_NAME})", Action::Update.of("shop"));
     let mut finding = Finding::new(Severity::Error, "X_1", "", "", remedy).of("other");
     terms().reword_finding(&mut finding);
 
-    let expected = format!("correct the source in /f.yaml, {APPLY}; {RESTART_TASK} (other)");
+    let expected = format!("correct the source in /f.yaml, {APPLY}; restart the task (other)");
     assert_eq!(finding.remedy, expected);
 }
 
@@ -148,8 +150,8 @@ fn a_running_part_names_the_members_of_its_file() {
     let text = "add it to table.exclude.list, check database.password or \"table.include.list\"";
     let expected = "add it to `exclude_tables:`, check `password:` or \"table.include.list\"";
 
-    assert_eq!(Wording::File(&terms()).reword(text), expected);
-    assert_eq!(terms().remedy(text), text);
+    assert_eq!(Wording::File(&terms()).reword(&text.into()), expected);
+    assert_eq!(terms().remedy(&text.into()), text);
 }
 
 #[test]
@@ -158,7 +160,7 @@ fn a_deletion_becomes_a_change_of_the_pipeline() {
     for (command, expected) in [
         (delete.of("shop"), "highwater pipeline delete shop".to_owned()),
         (delete.of("shop-copy"), format!("remove destination copy from /f.yaml, {APPLY}")),
-        (delete.of("other"), delete.of("other")),
+        (delete.of("other"), delete.of("other").to_string()),
     ] {
         assert_eq!(terms().remedy(&command), expected);
     }

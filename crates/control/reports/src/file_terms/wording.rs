@@ -31,7 +31,7 @@ pub(crate) enum Wording<'a> {
 /// A remedy as its reader gets it.
 #[derive(Default)]
 pub(crate) struct PrintedAdvice {
-    pub(crate) text: String,
+    pub(crate) advice: Advice,
     /// The pieces of the text. Empty if it has only sentences.
     pub(crate) steps: Vec<RemedyStep>,
 }
@@ -44,31 +44,34 @@ impl<'a> Wording<'a> {
 
     /// Gives a concern its remedy.
     pub(crate) fn advise(self, concern: &mut Concern, advice: &Advice) {
-        let PrintedAdvice { text, steps } = self.print(advice);
-        concern.remedy = Some(text);
+        let PrintedAdvice { advice, steps } = self.print(advice);
+        concern.remedy = Some(advice.to_string());
         concern.steps = steps;
     }
 
-    /// Parses a remedy that was received as plain text, and prints it again.
-    pub(super) fn reword(self, text: &str) -> String {
-        self.print(&Advice::read(text)).text
+    /// Returns the remedy in these terms.
+    pub(super) fn reword(self, advice: &Advice) -> Advice {
+        self.print(advice).advice
     }
 
     pub(crate) fn print(self, advice: &Advice) -> PrintedAdvice {
-        let mut printed = PrintedAdvice::default();
+        let mut printed = PrintedAdvice { advice: advice.with_text(""), steps: Vec::new() };
         for part in advice.parts() {
             match part {
                 AdvicePart::Text(text) if matches!(self, Self::File(_)) => {
                     printed.add_text(&lines::with_member_names(text));
                 }
                 AdvicePart::Text(text) => printed.add_text(text),
-                AdvicePart::Phrase(phrase) => printed.add_text(&self.phrase(*phrase)),
+                AdvicePart::Phrase(phrase) => printed.add_text(self.phrase(phrase)),
                 AdvicePart::Sql(sql) => printed.add(step(RemedyStepKind::Sql, sql)),
-                AdvicePart::Command(text) => printed.add(step(RemedyStepKind::Command, text)),
-                AdvicePart::Action(advised) => match self.replacement(advised) {
-                    None => printed.add_command(advised, &advised.command),
-                    Some(Replacement::Command(command)) => printed.add_command(advised, &command),
-                    Some(Replacement::Edit(edit)) => printed.add_edit(advised, &edit),
+                AdvicePart::Command(command) => printed.add(step(RemedyStepKind::Command, command)),
+                AdvicePart::Action(advised) => match self.replacement(&advised) {
+                    None => printed.add_action(&advised, advised.command),
+                    Some(Replacement::Command(command)) => {
+                        printed.note_command(&command);
+                        printed.add_action(&advised, &command);
+                    }
+                    Some(Replacement::Edit(edit)) => printed.add_edit(&edit),
                 },
             }
         }
@@ -79,18 +82,16 @@ impl<'a> Wording<'a> {
         printed
     }
 
-    fn phrase(self, phrase: Phrase) -> String {
+    fn phrase(self, phrase: Phrase) -> &'static str {
         match phrase {
-            _ if matches!(self, Self::Commands | Self::BesideFile(_)) => phrase.to_string(),
-            Phrase::RestartConnector | Phrase::RestartTask => {
-                "restart this part of the pipeline".to_owned()
-            }
-            Phrase::TaskRetries => "Highwater retries automatically".to_owned(),
-            _ => phrase.to_string(),
+            _ if matches!(self, Self::Commands | Self::BesideFile(_)) => phrase.text(),
+            Phrase::RestartConnector | Phrase::RestartTask => "restart this part of the pipeline",
+            Phrase::TaskRetries => "Highwater retries automatically",
+            Phrase::AsAdministrator => phrase.text(),
         }
     }
 
-    fn replacement(self, advised: &AdvisedAction) -> Option<Replacement> {
+    fn replacement(self, advised: &AdvisedAction<'_>) -> Option<Replacement> {
         match self {
             Self::Commands => None,
             Self::File(file) | Self::Operation(file) | Self::BesideFile(file) => {
@@ -103,7 +104,7 @@ impl<'a> Wording<'a> {
 impl PrintedAdvice {
     /// Appends a step, and merges adjacent sentences into one step.
     fn add(&mut self, step: RemedyStep) {
-        self.text += &step.text;
+        self.advice += &step.text;
         match self.steps.last_mut() {
             Some(last) if last.kind == RemedyStepKind::Text && step.kind == last.kind => {
                 last.text += &step.text;
@@ -117,10 +118,13 @@ impl PrintedAdvice {
         self.add(step(RemedyStepKind::Text, text));
     }
 
-    fn add_command(&mut self, advised: &AdvisedAction, command: &str) {
-        self.add_text(advised.introduction.before_command());
+    /// Marks a command that the printer has written.
+    fn note_command(&mut self, command: &str) {
+        self.advice += Advice::command(command).with_text("");
+    }
 
-        let (kind, tables) = match &advised.action {
+    fn add_action(&mut self, advised: &AdvisedAction<'_>, command: &str) {
+        let (kind, tables) = match advised.action {
             Action::Restart => (RemedyStepKind::Restart, Vec::new()),
             Action::Resume => (RemedyStepKind::Resume, Vec::new()),
             Action::DeadLetters => (RemedyStepKind::DeadLetters, Vec::new()),
@@ -130,12 +134,28 @@ impl PrintedAdvice {
             }
             _ => return self.add(step(RemedyStepKind::Command, command)),
         };
-        let part = Some(advised.connector.clone());
+        let part = Some(advised.connector.to_owned());
         self.add(RemedyStep { kind, text: command.to_owned(), part, tables });
     }
 
-    fn add_edit(&mut self, advised: &AdvisedAction, edit: &FileEdit) {
-        self.add_text(advised.introduction.before_instruction());
+    /// Removes the word that introduces a command, as in "to skip it, run" or "skip it with". It does
+    /// not fit an instruction.
+    fn remove_introduction(&mut self) {
+        let Some(last) = self.steps.last_mut().filter(|it| it.kind == RemedyStepKind::Text) else {
+            return;
+        };
+        for (introduction, punctuation) in [("run ", ""), (" with ", ": ")] {
+            if let Some(sentence) = last.text.strip_suffix(introduction) {
+                last.text = format!("{sentence}{punctuation}");
+                let text: String = self.steps.iter().map(|step| step.text.as_str()).collect();
+                self.advice = self.advice.with_text(text);
+                return;
+            }
+        }
+    }
+
+    fn add_edit(&mut self, edit: &FileEdit) {
+        self.remove_introduction();
         self.add_text(&edit.instruction);
 
         if edit.lines.is_empty() {
@@ -148,6 +168,7 @@ impl PrintedAdvice {
         }
 
         self.add_text("then run ");
+        self.note_command(&edit.apply_command);
         self.add(step(RemedyStepKind::Command, &edit.apply_command));
     }
 }

@@ -81,7 +81,7 @@ fn embedded_overview(log: &Log) -> LogOverview {
         code: it.code.to_owned(),
         what: it.what,
         kept: Some(it.kept.to_string()),
-        remedy: Some(it.remedy),
+        remedy: Some(it.remedy.to_string()),
     });
     LogOverview {
         bytes: Some(usage.held_bytes.to_string()),

@@ -42,9 +42,10 @@ pub(super) fn declared(
 
     pipelines.retain(|name, _| session.allows(Operation::Describe, Resource::Connector(name)));
     for (name, pipeline) in &mut pipelines {
-        if let Some(mut unapplied) = pipeline.unapplied.take() {
-            unapplied.remedy = pipeline.terms_at(name, &unapplied.file).remedy(&unapplied.remedy);
-            pipeline.unapplied = Some(unapplied);
+        if let Some(problem) = pipeline.unapplied.take() {
+            let remedy = pipeline.terms_at(name, &problem.file).remedy(&problem.advice());
+            pipeline.unapplied =
+                Some(FileProblem::new(problem.file, problem.code, problem.what, &remedy));
         }
         if pipeline.file.is_none() {
             continue;
@@ -67,7 +68,7 @@ pub(super) fn file_problems(worker: &Worker, session: &Session) -> Vec<FileProbl
     let problems = pipeline_file_findings(worker).into_iter().filter_map(|finding| {
         let file = finding.subject.strip_prefix("file ")?.to_owned();
         let code = finding.code.into_owned();
-        Some(FileProblem { file, code, what: finding.what, remedy: finding.remedy })
+        Some(FileProblem::new(file, code, finding.what, &finding.remedy))
     });
     problems.collect()
 }

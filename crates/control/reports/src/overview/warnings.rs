@@ -9,6 +9,7 @@ use highwater_api::warnings::{
     Acknowledgement, MISSED_CHANGES, WarningDetails, is_acceptable, is_repairable,
 };
 use highwater_cdc::source::{CodedWarning, warning_code};
+use highwater_connector::remedy::{Advice, STEPS_FACT};
 use highwater_pipeline_traits::text::shell_word;
 
 use super::assessment;
@@ -44,6 +45,7 @@ pub(super) fn details(
         }
         details.push(WarningDetails {
             text: text.clone(),
+            advised: Advice::in_facts(text, status.task_facts(STEPS_FACT)).advised(),
             code: Some(code.to_owned()),
             subjects,
             acknowledged,

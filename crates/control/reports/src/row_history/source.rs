@@ -2,7 +2,7 @@
 
 use highwater_api::row_history::{KeyColumn, SearchableTable};
 use highwater_cdc::schema::SchemaHistory;
-use highwater_connector::{Routing, TableDescription, name_parts, schema_topic};
+use highwater_connector::{Routing, TableDescription, advice, name_parts, schema_topic};
 use highwater_kafka_client::{ErrorCode, TopicDescription};
 use highwater_pipeline_traits::cluster::Cluster;
 use highwater_pipeline_traits::error::{CommandError, Exit};
@@ -68,9 +68,9 @@ pub(crate) async fn topic_of(
         0 => Err(unavailable(format!(
             "table {table} has no topic: it has had no records, or its topic has a custom name"
         ))
-        .remedy("highwater topic list shows the topics")),
+        .remedy(advice!("<command>highwater topic list</command> shows the topics"))),
         _ => Err(unavailable(format!("several topics could hold the changes of {table}"))
-            .remedy("name the topic instead of the connector; highwater topic list shows them")),
+            .remedy(advice!("name the topic instead of the connector; <command>highwater topic list</command> shows them"))),
     }
 }
 
@@ -113,7 +113,7 @@ impl ChangeTopic {
         let description = description.ok_or_else(|| {
             let what = format!("topic {topic} does not exist");
             CommandError::unchanged(Exit::NotFound, "TOPIC_NOT_FOUND", what)
-                .remedy("highwater topic list")
+                .remedy(advice!("<command>highwater topic list</command>"))
         })?;
         let not_a_change_topic = || {
             unavailable(format!("topic {topic} does not hold the changes of a database source"))
@@ -133,7 +133,9 @@ impl ChangeTopic {
                 "the configuration of the connector that writes {topic} is invalid, so its hidden \
                  columns are unknown"
             ))
-            .remedy("correct the configuration; highwater status shows the cause")
+            .remedy(advice!(
+                "correct the configuration; <command>highwater status</command> shows the cause"
+            ))
         })?;
         let schema_topic = layout.schema_topic.clone().ok_or_else(not_a_change_topic)?;
         if matches!(&layout.routing, Routing::Trail(trail) if trail != topic) {

@@ -7,6 +7,7 @@ use highwater_cdc::decode::{ChangeEvent, Operation};
 use highwater_cdc::schema::SchemaAction;
 use highwater_cdc::source::CodedWarning;
 use highwater_connector::LogRecord;
+use highwater_connector::remedy::Advice;
 
 use super::{MAX_WARNINGS, row};
 use crate::error::RECEIVER_DIFFERS;
@@ -18,7 +19,7 @@ pub(crate) struct Drift {
     pub(crate) is_resumed: bool,
     /// The tables of which this run has sent rows.
     sent_tables: HashSet<String>,
-    pub(crate) warnings: BTreeSet<String>,
+    pub(crate) warnings: BTreeSet<Advice>,
     /// The subject of all warnings. It names the latest occurrence, so that any further one undoes the
     /// statement that the receiver was repaired.
     subjects: Vec<String>,
@@ -94,11 +95,12 @@ impl Drift {
         texts.map(|text| CodedWarning::new(RECEIVER_DIFFERS, &self.subjects, text))
     }
 
-    pub(super) fn warn(&mut self, warning: String) {
+    pub(super) fn warn(&mut self, warning: impl Into<Advice>) {
+        let warning = warning.into();
         self.subjects =
             CodedWarning::occurrence(RECEIVER_DIFFERS, "receiver", String::new()).subjects;
         if !self.warnings.contains(&warning) {
-            tracing::warn!(cause = warning, "the receiver may differ from the source");
+            tracing::warn!(cause = %warning, "the receiver may differ from the source");
             if self.warnings.len() < MAX_WARNINGS {
                 self.warnings.insert(warning);
             }

@@ -39,7 +39,7 @@ use highwater_cdc::source::CodedWarning;
 use highwater_connect_data::{DecimalFormat, JsonConverter, JsonOptions};
 use highwater_connector::text::row_data;
 use highwater_connector::{
-    ConnectorError, LogRecord, Problem, SideTopics, SinkRecord, TopicPartition, name_parts,
+    ConnectorError, LogRecord, Problem, SideTopics, SinkRecord, TopicPartition, advice, name_parts,
 };
 
 use crate::error;
@@ -384,7 +384,7 @@ impl Encoder {
                     "a foreign key may have changed rows of {table}, which the source does not log"
                 );
                 if self.settings.mode == Some(Mode::Copy) {
-                    self.drift.warn(format!("{text}; {}", self.stops.snapshot_remedy(table)));
+                    self.drift.warn(advice!("{text}; {}", self.stops.snapshot_remedy(table)));
                 } else {
                     self.missed.add(CodedWarning::new(error::UNLOGGED_CASCADE, [table], text));
                 }

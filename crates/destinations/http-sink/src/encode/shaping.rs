@@ -11,6 +11,7 @@ use highwater_cdc::rules::shape::{
 use highwater_cdc::rules::{Aliases, Lineage};
 use highwater_cdc::schema::SchemaAction;
 use highwater_cdc::source::{CodedWarning, warning_code};
+use highwater_connector::remedy::Advice;
 use highwater_connector::{ConnectorError, LogRecord, Problem, SinkRecord};
 
 use super::{EncodeError, Encoder, decode};
@@ -107,7 +108,7 @@ impl Encoder {
     }
 
     /// Returns the name and the warning of each stopped table that the receiver should still get.
-    pub(crate) fn stopped_tables(&self) -> Vec<(&str, String)> {
+    pub(crate) fn stopped_tables(&self) -> Vec<(&str, Advice)> {
         let is_wanted = |table: &str| {
             let aliases = self.schemas.newest.get(table);
             let newest = aliases.and_then(|it| it.description.as_ref());

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_cdc::rules::events::FirstRows;
 use highwater_cdc::rules::shape::{STOPPED, ShapeError, ShapeRule, TableShapeSpec};
-use highwater_connector::remedy::DISCARDS;
-use highwater_connector::text::shell_word;
+use highwater_connector::advice;
+use highwater_connector::remedy::{Action, Advice, DISCARDS};
 use serde::{Deserialize, Serialize};
 
 use super::fresh_reads::FreshReads;
@@ -121,20 +121,20 @@ impl StoppedTables {
     }
 
     /// Returns the advice to send a table's rows again, with its command.
-    pub(super) fn snapshot_remedy(&self, table: &str) -> String {
-        let source = shell_word(self.source.as_deref().unwrap_or("SOURCE"));
-        format!("take a snapshot, {DISCARDS}: highwater snapshot {source} {}", shell_word(table))
+    pub(super) fn snapshot_remedy(&self, table: &str) -> Advice {
+        let source = self.source.as_deref().unwrap_or("SOURCE");
+        advice!("take a snapshot, {DISCARDS}: {}", Action::snapshot(table).of(source))
     }
 
     /// Returns the name and the warning of each stopped table.
-    pub(super) fn warnings(&self) -> impl Iterator<Item = (&str, String)> {
+    pub(super) fn warnings(&self) -> impl Iterator<Item = (&str, Advice)> {
         self.by_name.values().map(move |StoppedTable { table, cause, is_waiting, .. }| {
             let condition = if *is_waiting {
                 "if this warning remains after that"
             } else {
                 "if the rules stay as they are"
             };
-            let warning = format!(
+            let warning = advice!(
                 "table {table} is stopped by {STOPPED}: {cause}; {condition}, {}",
                 self.snapshot_remedy(table)
             );

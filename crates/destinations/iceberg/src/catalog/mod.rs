@@ -17,7 +17,7 @@ pub use target::Allowed;
 pub(crate) use target::{HEADERS, ROLE_KEYS, SECRET_HEADERS, SIGV4_SERVICE, Target, keys};
 #[cfg(test)]
 pub(crate) use tests::in_folder;
-pub use url::{EnvironmentSetting, TargetUrl};
+pub(crate) use url::TargetUrl;
 
 use crate::error::{Error, Result};
 use crate::format::{Design, Properties, Requirement, Schema, TableMetadata, Update};

@@ -192,7 +192,7 @@ fn other_owner_remedy(first_choice: &'static str, consent: &str) -> Remedy {
         "; to overwrite its tables, add ",
         sink_setting(REPLACED_CLUSTER, consent)
     ];
-    "choose another location".clone_into(&mut remedy.form);
+    remedy.form = "choose another location".into();
     remedy
 }
 

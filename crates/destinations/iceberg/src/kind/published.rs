@@ -3,14 +3,15 @@
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use highwater_connector::remedy::DISCARDS;
+use highwater_connector::advice;
+use highwater_connector::remedy::{Action, DISCARDS};
 use highwater_pipeline_traits::connector::Connectors;
 use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::kind::{Refill, TargetCheck, TargetState, incomplete};
 use highwater_pipeline_traits::selection::Narrowing;
 use highwater_pipeline_traits::server::status::{task_fact, telling};
 use highwater_pipeline_traits::server::{Server, path};
-use highwater_pipeline_traits::text::{safe, shell_word};
+use highwater_pipeline_traits::text::safe;
 use highwater_verify::Database;
 use serde_json::Value;
 
@@ -67,12 +68,9 @@ impl TargetCheck for PublicationCheck<'_> {
         while let Some(table) = self.held_table(api, names).await? {
             if self.waited >= TIMEOUT {
                 let what = format!("the copy of {table} still waits for the end of a snapshot");
-                let remedy = format!(
-                    "take a snapshot, {DISCARDS}: highwater snapshot {} {}",
-                    shell_word(names.source),
-                    shell_word(&table)
-                );
-                return Err(incomplete(&what, safe(remedy)));
+                let snapshot = Action::snapshot(&table).of(names.source);
+                let remedy = advice!("take a snapshot, {DISCARDS}: {snapshot}");
+                return Err(incomplete(&what, remedy.map(|text| safe(text))));
             }
             if began.elapsed() >= BARRIER_INTERVAL {
                 self.waited += BARRIER_INTERVAL;

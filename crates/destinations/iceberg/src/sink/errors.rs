@@ -1,8 +1,8 @@
 //! The errors of the sink task.
 
 use highwater_cdc::apply::PositionLost;
-use highwater_connector::remedy::{Action, RESTART};
-use highwater_connector::{ConnectorError, ErrorKind};
+use highwater_connector::remedy::{Action, Advice, RESTART};
+use highwater_connector::{ConnectorError, ErrorKind, advice};
 use highwater_sink_task::{ErrorCodes, Rebuilds};
 
 use crate::catalog::TableName;
@@ -21,7 +21,7 @@ const KEPT: &str = "all records in the log, and each table's rows with their che
 
 pub(super) const ERRORS: ErrorCodes = ErrorCodes::new(INTERRUPTED, POSITION_LOST, KEPT);
 
-pub(super) fn stop(code: &'static str, what: String, remedy: String) -> ConnectorError {
+pub(super) fn stop(code: &'static str, what: String, remedy: impl Into<Advice>) -> ConnectorError {
     ConnectorError::stop(code, ErrorKind::Sink, what, remedy).keeping(KEPT)
 }
 
@@ -36,14 +36,20 @@ pub(super) fn position_lost(lost: PositionLost) -> ConnectorError {
 
 /// Returns the error for one record, to which `errors.tolerance` applies.
 pub(super) fn bad_record(what: impl Into<String>) -> ConnectorError {
-    let remedy = format!("skip such records: {}", Action::set("errors.tolerance", "all"));
+    let remedy = advice!("skip such records: {}", Action::set("errors.tolerance", "all"));
     ConnectorError { kind: ErrorKind::Data, ..stop(RECORD, what.into(), remedy) }
 }
 
 /// Returns the error for an existing table that is not the copy of `source`.
-pub(super) fn taken(table: &TableName, source: &str, reason: &str, remedy: &str) -> ConnectorError {
+pub(super) fn taken(
+    table: &TableName,
+    source: &str,
+    reason: &str,
+    remedy: impl Into<Advice>,
+) -> ConnectorError {
     let what = format!("table {table} cannot be the copy of {source}, because {reason}");
-    let remedy = format!("{remedy}; or drop that table with all its rows, and run {RESTART}");
+    let remedy =
+        advice!("{}; or drop that table with all its rows, and run {RESTART}", remedy.into());
     stop(TAKEN, what, remedy)
 }
 
@@ -54,7 +60,7 @@ pub(super) fn other_cluster(table: &TableName, own: &str, other: &str) -> Connec
     );
     let suffix: String =
         own.to_ascii_lowercase().chars().filter(char::is_ascii_alphanumeric).take(8).collect();
-    let remedy = format!(
+    let remedy = advice!(
         "use other namespaces: {}; or overwrite that connector's tables: {}",
         Action::set_all(&[
             (NAMESPACE, &format!("{SOURCE_SCHEMA}_{suffix}")),
@@ -81,13 +87,13 @@ pub(super) fn concerns_table(error: &ConnectorError) -> bool {
 }
 
 /// Returns the steps that replace the copy of `source`. A rebuild needs the source in this cluster.
-pub(super) fn replacement(source: &str, rebuilds: &Rebuilds) -> String {
+pub(super) fn replacement(source: &str, rebuilds: &Rebuilds) -> Advice {
     match rebuilds.command() {
-        Some(command) => format!(
+        Some(command) => advice!(
             "rebuild the table: {command}; if that is refused, drop the Iceberg table with all its \
              rows, restart the sink, and request a snapshot of {source}"
         ),
-        None => format!(
+        None => advice!(
             "drop the Iceberg table with all its rows, and run {RESTART}; then request a snapshot of {source}"
         ),
     }
@@ -96,7 +102,7 @@ pub(super) fn replacement(source: &str, rebuilds: &Rebuilds) -> String {
 /// Returns the error for a migration that would remove rows which must stay for this `reason`.
 pub(super) fn rows_at_risk(source: &str, reason: &str, rebuilds: &Rebuilds) -> ConnectorError {
     let what = format!("a new key needs the copy of {source} to be read again, but {reason}");
-    let remedy = format!(
+    let remedy = advice!(
         "save the rows that the source does not have; then {}",
         replacement(source, rebuilds)
     );
@@ -109,7 +115,7 @@ pub(super) fn partition_lost(source: &str, field: &str, rebuilds: &Rebuilds) -> 
     let what = format!(
         "the copy of {source} is partitioned by {field}, whose column was dropped, excluded or retyped in a way that the partitions cannot follow, or whose name another column has taken"
     );
-    let remedy = format!(
+    let remedy = advice!(
         "make {} name only columns that are still copied, in a way that suits their types; then {}",
         table_key(source, "partition.by"),
         replacement(source, rebuilds)

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use highwater_connector::remedy::Action;
-use highwater_connector::{ConnectorError, Parent};
+use highwater_connector::{ConnectorError, Parent, advice};
 use highwater_sink_task::Rebuilds;
 
 use self::recovery::Stop;
@@ -240,7 +240,7 @@ impl Lake {
             }
             Some(other) if other.is_history != self.settings.is_history => {
                 let namespace = format!("{}_{SOURCE_SCHEMA}", self.settings.state_table().name);
-                let remedy = format!("use other namespaces: {}", Action::set(NAMESPACE, namespace));
+                let remedy = advice!("use other namespaces: {}", Action::set(NAMESPACE, namespace));
                 return Err(taken(
                     &table.name,
                     source,
@@ -265,7 +265,7 @@ impl Lake {
     fn taken_error(&self, source: &str, reason: &str) -> ConnectorError {
         let table = self.settings.table_name(source);
         let rename = Action::set(&table_key(source, "name"), format!("{}_2", table.name));
-        taken(&table, source, reason, &format!("give it another name: {rename}"))
+        taken(&table, source, reason, advice!("give it another name: {rename}"))
     }
 
     /// Records that the partitions of `root` have their own tables. Drops a table that was created

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use highwater_cdc::apply::{HistoryEntry, PositionLost, join_keys, key_text};
 use highwater_cdc::decode::{ChangeEvent, Operation};
-use highwater_connector::remedy::{Action, DISCARDS};
+use highwater_connector::remedy::{Action, Advice, DISCARDS};
 use highwater_connector::text::row_data;
-use highwater_connector::{ConnectorError, Generation, LogRecord, TableDescription};
+use highwater_connector::{ConnectorError, Generation, LogRecord, TableDescription, advice};
 use highwater_sink_task::Rebuilds;
 
 use super::checkpoint::{Checkpoint, Defect, Stored as _};
@@ -359,11 +359,11 @@ impl Mirror {
             && matches!(cell, Cell::Text(text) if text.contains(|it: char| it.is_ascii_digit()))
     }
 
-    fn remedy(&self, layout: &Layout, column: usize, cell: &Cell<'_>, unfit: Unfit) -> String {
+    fn remedy(&self, layout: &Layout, column: usize, cell: &Cell<'_>, unfit: Unfit) -> Advice {
         let entries =
             [&self.settings.string_columns[..], &[string_entry(layout, &layout.names[column])]]
                 .concat();
-        let as_text = format!(
+        let as_text = advice!(
             "store the column as text: {}; then request a snapshot of {}, {DISCARDS}",
             Action::set(STRING_COLUMNS, entries.join(",")),
             layout.description.table,
@@ -371,15 +371,15 @@ impl Mirror {
         match unfit {
             _ if self.has_too_many_digits(column, cell) => {
                 let key = column_key(&string_entry(layout, &layout.names[column]));
-                format!("set {key} to a decimal type with more digits; or {as_text}")
+                advice!("set {key} to a decimal type with more digits; or {as_text}")
             }
             _ if layout.key.contains(&column) => as_text,
-            Unfit::TooPrecise(_) => format!(
+            Unfit::TooPrecise(_) => advice!(
                 "keep six fractional digits: {}; or {as_text}",
                 Action::set(TRUNCATE_TIMES, "true")
             ),
             Unfit::OutOfRange => {
-                format!("store NULL instead: {}; or {as_text}", Action::set(UNFIT_VALUES, "null"))
+                advice!("store NULL instead: {}; or {as_text}", Action::set(UNFIT_VALUES, "null"))
             }
         }
     }

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use highwater_cdc::PENDING_CASCADES_FACT;
 use highwater_cdc::source::{CodedWarning, warning_code};
-use highwater_connector::remedy::DISCARDS;
-use highwater_connector::{Fact, Retry, name_part};
+use highwater_connector::remedy::{Advice, DISCARDS};
+use highwater_connector::{Fact, Retry, advice, name_part};
 use highwater_sink_task::{Reporter, SWEPT_ROWS_FACT, kept_rows_facts};
 use serde_json::json;
 
@@ -111,7 +111,7 @@ struct StatusReport<'a> {
 }
 
 impl<'a> StatusReport<'a> {
-    fn warn(&mut self, code: &str, table: &str, text: String) {
+    fn warn(&mut self, code: &str, table: &str, text: impl Into<Advice>) {
         self.warnings.push(CodedWarning::new(code, [table], text));
     }
 
@@ -129,9 +129,11 @@ impl<'a> StatusReport<'a> {
 
         let mut errors = lake.stopped.iter().map(|(name, stop)| (name, &stop.error));
         for (name, error) in errors.clone().take(MAX_LISTED) {
-            let text = format!(
+            let text = advice!(
                 "table {name} is stopped by {}: {}; {}",
-                error.code, error.what, error.remedy
+                error.code,
+                error.what,
+                error.remedy
             );
             self.warn(warning_code::TABLE_STOPPED, name, text);
         }
@@ -148,7 +150,9 @@ impl<'a> StatusReport<'a> {
         // A command that waits for the sink fails with this error and remedy.
         if let Some((name, error)) = errors.find(|(_, error)| error.retry == Retry::Never) {
             let what = format!("table {name} is stopped by {}: {}", error.code, error.what);
-            self.facts.extend([("table_failure", what), ("table_remedy", error.remedy.clone())]);
+            self.facts
+                .extend([("table_failure", what), ("table_remedy", error.remedy.to_string())]);
+            error.remedy.add_steps_to(&mut self.facts);
         }
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use highwater_connector::remedy::Action;
-use highwater_connector::{SinkContext, TopicPartition};
+use highwater_connector::{SinkContext, TopicPartition, advice};
 use highwater_sink_task::selection::Selection;
 use highwater_sink_task::{Claim, CommitPolicy, ErrorCodes, Reporter, Store, rebuilds_of};
 use tokio::runtime::Handle;
@@ -76,9 +76,9 @@ fn claim(
             "the tables are a copy of topic {other}, so they cannot also follow {}",
             partition.topic
         );
-        let remedy = format!(
-            "create one sink for each trail; or change to this one: {steps}",
-            steps = Action::DeleteOffsets.while_stopped()
+        let remedy = advice!(
+            "create one sink for each trail; or change to this one: {}",
+            Action::DeleteOffsets.while_stopped()
         );
         return Err(stop(NOT_A_TRAIL, what, remedy));
     }

@@ -1,7 +1,7 @@
 //! The writer's own table property, which every commit replaces.
 
 use highwater_connector::remedy::RESTART;
-use highwater_connector::{ConnectorError, ErrorKind};
+use highwater_connector::{ConnectorError, ErrorKind, advice};
 use serde::{Deserialize, Serialize};
 
 use super::TableOptions;
@@ -99,7 +99,7 @@ impl WriterState {
                  changes that its checkpoint covers",
                 table.name
             ),
-            format!("make snapshot {snapshot} current again, then run: {RESTART}"),
+            advice!("make snapshot {snapshot} current again, then run: {RESTART}"),
         )
         .keeping("the table as it was rolled back, and all records in the log")
         .into())

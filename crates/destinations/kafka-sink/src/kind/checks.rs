@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use highwater_connector::ConnectorError;
+use highwater_connector::{ConnectorError, advice};
 use highwater_kafka_client::NewTopic;
 use highwater_pipeline_traits::operator::Operator;
 use highwater_pipeline_traits::text::safe;
@@ -257,8 +257,8 @@ impl<'a> ClusterCheck<'a> {
         match &refusal {
             Some(error) if is_new_sink => return Err(error.clone()),
             Some(ConnectorError { what, remedy, .. }) => {
-                self.operator
-                    .warn(&safe(format!("table {} waits, because {what}; {remedy}", table.name)));
+                let warning = advice!("table {} waits, because {what}; {remedy}", table.name);
+                self.operator.advise(&warning.map(|text| safe(text)));
             }
             None => {}
         }

@@ -14,8 +14,9 @@ use std::sync::Arc;
 
 use highwater_cdc::apply::Applied;
 use highwater_cdc::decode::ChangeEvent;
-use highwater_connector::text::{hide_row_data, shell_word};
-use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind, Fact, Hw, LogRecord};
+use highwater_connector::remedy::Advice;
+use highwater_connector::text::hide_row_data;
+use highwater_connector::{ConnectorError, ErrorKind, Fact, Hw, LogRecord, advice};
 use highwater_keyed_sink::{TableEvent, decode_entry};
 use highwater_sink_task::{Entry, rebuilds_of};
 
@@ -111,9 +112,9 @@ impl TableHolds {
     }
 
     /// Returns each held table with its warning.
-    pub(super) fn warnings(&self) -> impl Iterator<Item = (&str, String)> {
+    pub(super) fn warnings(&self) -> impl Iterator<Item = (&str, Advice)> {
         self.held.iter().map(|(table, TableHold { error, .. })| {
-            let text = format!(
+            let text = advice!(
                 "{} is stopped by {} while the others continue, and its changes wait in the \
                  trail: {}; {}",
                 subject(table),
@@ -131,11 +132,11 @@ impl TableHolds {
             return Vec::new();
         };
         let what = format!("{} is stopped by {}: {}", subject(table), error.code, error.what);
-        vec![("table_failure", hide_row_data(&what)), ("table_remedy", error.remedy.clone())]
+        vec![("table_failure", hide_row_data(&what)), ("table_remedy", error.remedy.to_string())]
     }
 
     fn insert(&mut self, table: String, mut hold: TableHold, connector: &str) {
-        hold.error.remedy = hold.error.remedy.replace(CONNECTOR_NAME, &shell_word(connector));
+        hold.error = hold.error.of(connector);
         self.positions.hold(&table, hold.record.offset);
         self.held.insert(table, hold);
     }

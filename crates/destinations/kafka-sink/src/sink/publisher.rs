@@ -13,7 +13,7 @@ use highwater_connect_data::DataError;
 use highwater_connector::remedy::TASK_RETRIES;
 use highwater_connector::{
     ConnectorError, ErrorKind, Generation, LogRecord, NO_CASCADE_HEADER, SinkContext, SinkRecord,
-    TopicPartition,
+    TopicPartition, advice,
 };
 use highwater_kafka_client::{OutgoingRecord, partition_of};
 use highwater_keyed_sink::{Defect, decode_entry, describe};
@@ -100,7 +100,7 @@ fn encoding_failure(encoder: &TopicEncoder, subject: &str, error: &DataError) ->
     }
 
     let remedy =
-        format!("check the registry, its login and the subject's compatibility; {TASK_RETRIES}");
+        advice!("check the registry, its login and the subject's compatibility; {TASK_RETRIES}");
     let retried = ConnectorError { remedy, ..CODES.interrupted(what) };
     if encoder.is_refused_schema(error) {
         EncodeFailure::Schema(retried)

@@ -9,6 +9,8 @@
 
 use std::collections::BTreeMap;
 
+use highwater_connector::advice;
+use highwater_connector::remedy::Advice;
 use serde::{Deserialize, Serialize};
 
 /// Limits the size of the saved state.
@@ -108,12 +110,12 @@ impl RejectedRows {
     }
 
     /// Returns the warning, unless there is no row. `snapshot` names the command that reads the table again.
-    pub(super) fn warning(&self, table: &str, snapshot: &str) -> Option<String> {
+    pub(super) fn warning(&self, table: &str, snapshot: &Advice) -> Option<Advice> {
         // A postponed row comes first, because its cause can affect any further row.
         let first = self.rows().min_by_key(|row| !row.is_postponed);
         let example = match first {
             Some(RejectedRow { key, reason, is_postponed: true }) => {
-                return Some(format!(
+                return Some(advice!(
                     "the copy of {table} is outdated, because the target does not accept the row with \
                      key {key}: {reason}; the write is retried until you correct the target or the row"
                 ));
@@ -132,7 +134,7 @@ impl RejectedRows {
                 "rejected rows: {count}; correct each in the source, or correct the target and"
             ),
         };
-        Some(format!(
+        Some(advice!(
             "the copy of {table} is incomplete, because the target has rejected {example}; {remedy} \
              read the table again, {snapshot}"
         ))

@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 
 use highwater_cdc::PENDING_CASCADES_FACT;
 use highwater_cdc::source::warning_code;
-use highwater_connector::Fact;
-use highwater_connector::remedy::{Action, DISCARDS};
+use highwater_connector::remedy::{Action, Advice, DISCARDS};
+use highwater_connector::{Fact, advice};
 use highwater_sink_task::rebuilds_of;
 use serde_json::json;
 
@@ -126,10 +126,10 @@ impl<S: KeyedStore> KeyedWriter<S> {
     }
 
     /// Returns the end of a remedy that reads a table again.
-    fn snapshot_step(&self, table: &str) -> String {
+    fn snapshot_step(&self, table: &str) -> Advice {
         match rebuilds_of(&self.reporter).pipeline() {
-            Some(pipeline) => format!("{DISCARDS}: {}", Action::snapshot(table).of(pipeline)),
-            None => format!("{DISCARDS}: highwater snapshot"),
+            Some(pipeline) => advice!("{DISCARDS}: {}", Action::snapshot(table).of(pipeline)),
+            None => advice!("{DISCARDS}: highwater snapshot"),
         }
     }
 }

@@ -20,7 +20,7 @@ use highwater_cdc::rules::shape::is_cascade_only;
 use highwater_connector::remedy::Action;
 use highwater_connector::{
     ConnectorError, ErrorKind, Generation, LogRecord, NO_CASCADE_HEADER, SinkContext, SinkRecord,
-    TopicPartition,
+    TopicPartition, advice,
 };
 use highwater_sink_task::selection::Selection;
 use highwater_sink_task::{Destination, Entry, Reporter, Round, Traffic, Written, rebuilds_of};
@@ -231,7 +231,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
     async fn skip(&mut self, entry: &Entry<EntryKind>, reason: &str) -> Result<()> {
         let what =
             format!("the record at position {} cannot be written: {reason}", entry.record.offset);
-        let remedy = format!("skip such records: {}", Action::set("errors.tolerance", "all"));
+        let remedy = advice!("skip such records: {}", Action::set("errors.tolerance", "all"));
         let error = ConnectorError::stop(S::REJECTED, ErrorKind::Data, what, remedy);
         let reported = self.context.report(&SinkRecord::raw(entry.record.clone()), error).await;
         reported.or_else(|error| rebuilds_of(&self.reporter).excuse(&entry.record, error))?;

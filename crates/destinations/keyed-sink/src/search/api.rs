@@ -318,7 +318,7 @@ impl Api {
         };
         let url = self.access.http_url();
         let what = format!("{} at {url} did not answer: {reason}", self.product);
-        ConnectorError { remedy: advice.to_owned(), ..ERRORS.interrupted(what) }
+        ConnectorError { remedy: advice.into(), ..ERRORS.interrupted(what) }
     }
 }
 
@@ -326,7 +326,7 @@ impl Api {
 pub fn access_denied(what: String) -> ConnectorError {
     let remedy = "correct the destination's password or API key, or grant the missing privilege";
     let error = ConnectorError::again(super::ACCESS_DENIED, ErrorKind::Sink, what).keeping(KEPT);
-    ConnectorError { remedy: remedy.to_owned(), ..error }
+    ConnectorError { remedy: remedy.into(), ..error }
 }
 
 /// Returns the first three segments of a path, for messages. The rest can have a row's key.

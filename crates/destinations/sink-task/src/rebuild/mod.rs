@@ -20,7 +20,7 @@ use highwater_cdc::source::{CodedWarning, warning_code};
 use highwater_connector::text::shell_word;
 use highwater_connector::{
     ConnectorError, ErrorKind, Fact, LogRecord, RebuildLedger, RebuildStore, SinkContext,
-    TableRebuild, TopicPartition,
+    TableRebuild, TopicPartition, advice,
 };
 use parking_lot::Mutex;
 
@@ -167,7 +167,8 @@ impl Rebuilds {
 
         self.note_stop(table);
         if let Some(command) = self.command() {
-            error.remedy += &format!("; or correct the row in the source, and run {command}");
+            error.remedy +=
+                advice!("; or correct the row in the source, and run <command>{command}</command>");
         }
         Err(error)
     }

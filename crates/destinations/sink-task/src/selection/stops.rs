@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use highwater_cdc::rules::shape::{STOPPED, ShapeError};
 use highwater_cdc::source::CodedWarning;
-use highwater_connector::Fact;
+use highwater_connector::{Fact, advice};
 
 use super::Selector;
 use super::selector::TableDecision;
@@ -66,13 +66,13 @@ impl ShapeStops {
         let mut warnings = Vec::new();
         for TableStop { table, error } in self.all() {
             let what = format!("table {table} is stopped by {STOPPED}: {}", error.what);
-            let remedy = format!("{}; then run {repair}", error.remedy);
-            warnings.push(CodedWarning::new(STOPPED, [table], format!("{what}; {remedy}")));
+            let remedy = advice!("{}; then run {repair}", error.remedy);
+            warnings.push(CodedWarning::new(STOPPED, [table], advice!("{what}; {remedy}")));
             append_fact(facts, "tables_stopped", ", ", table);
 
             // A command that waits for the sink reports these facts. Only the first stop sets them.
             if facts.iter().all(|(name, _)| *name != "table_failure") {
-                facts.extend([("table_failure", what), ("table_remedy", remedy)]);
+                facts.extend([("table_failure", what), ("table_remedy", remedy.to_string())]);
             }
         }
         warnings

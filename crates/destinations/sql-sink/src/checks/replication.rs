@@ -6,6 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use highwater_cdc::defaults;
 use highwater_cdc::schema::FOLLOW_IDS_KEY;
+use highwater_connector::advice;
 use highwater_connector::definitions::{Definitions, Detail};
 use highwater_connector::remedy::Action;
 use highwater_database::{Address, SessionKeeper};
@@ -355,7 +356,7 @@ impl SqlTarget {
         if stored.is_some_and(is_another_pipeline) {
             let what = format!("connector {name} already exists, with another trail or target");
             let patch =
-                format!("if the target has moved: {}", Action::set(SINK_URL, "URL").of(name));
+                advice!("if the target has moved: {}", Action::set(SINK_URL, "URL").of(name));
             return Err(name_taken(what, &patch));
         }
         Ok(config)

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use highwater_connector::remedy::Action;
-use highwater_connector::{ConnectorError, Dialect, Retry, SinkContext, schema_topic};
+use highwater_connector::remedy::{Action, Advice};
+use highwater_connector::{ConnectorError, Dialect, Retry, SinkContext, advice, schema_topic};
 use highwater_database::SessionKeeper;
 
 use super::changes::{CreatedEffect, CreatedObjects};
@@ -95,7 +95,7 @@ pub(crate) struct Follower {
     /// The number of checks that have failed since the last successful one.
     failures: u32,
     /// The warning that the connector's status shows while checks of the source's catalog fail.
-    warning: Option<String>,
+    warning: Option<Advice>,
     /// The warning about the parts of the source's catalog that the last check could not read.
     unread: Option<String>,
     /// The warnings about tables that were created ahead of their first record, have lost their source
@@ -146,9 +146,10 @@ impl Follower {
 
     /// Returns a warning for the connector's status if the source's definitions currently cannot be
     /// applied to the target.
-    pub(crate) fn warning(&self) -> Option<String> {
-        let lines: Vec<_> = self.warning.iter().chain(&self.abandoned).cloned().collect();
-        if lines.is_empty() { None } else { Some(lines.join("\n")) }
+    pub(crate) fn warning(&self) -> Option<Advice> {
+        let abandoned = self.abandoned.iter().map(Advice::from);
+        let lines: Vec<_> = self.warning.iter().cloned().chain(abandoned).collect();
+        if lines.is_empty() { None } else { Some(Advice::join(lines, "\n")) }
     }
 
     /// Reads the source's catalog and applies changed definitions to the target. Returns true if
@@ -191,7 +192,7 @@ impl Follower {
         match outcome {
             Ok(()) => {
                 self.failures = 0;
-                self.warning = self.unread.clone();
+                self.warning = self.unread.as_ref().map(Advice::from);
             }
             Err(error) => self.note_failure(settings, &error),
         }
@@ -526,13 +527,13 @@ impl Follower {
         }
 
         let remedy = if settings.schema_copy.source.is_none() {
-            format!("fix the cause, and run {}", Action::Restart.of(connector))
+            advice!("fix the cause, and run {}", Action::Restart.of(connector))
         } else if self.is_refused {
-            format!("run {}", Action::set("schema.source.password", "PASSWORD").of(connector))
+            advice!("run {}", Action::set("schema.source.password", "PASSWORD").of(connector))
         } else {
-            "check that the server can read the database in schema.source.url".to_owned()
+            "check that the server can read the database in schema.source.url".into()
         };
-        self.warning = Some(format!(
+        self.warning = Some(advice!(
             "indexes, enum labels and generated columns do not follow the source, because {what}; {remedy}"
         ));
     }

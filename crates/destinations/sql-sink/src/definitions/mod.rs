@@ -53,7 +53,7 @@ use highwater_database::postgres::SchemaChoice;
 use highwater_database::{Address, ReadOnlySession};
 
 pub(crate) use self::copier::ShapedObjects;
-pub use self::copier::{Copier, Preview, Selection, SourceTable, Stage};
+pub(crate) use self::copier::{Copier, Selection, SourceTable, Stage};
 pub(crate) use self::follower::{CheckOccasion, FollowedTrail, Follower};
 use self::model::DefinitionCatalog;
 pub use self::model::{Omission, Reason};

@@ -5,8 +5,8 @@
 
 use std::collections::HashSet;
 
-use highwater_connector::remedy;
 use highwater_connector::remedy::DISCARDS;
+use highwater_connector::{advice, remedy};
 
 use super::{Entry, Item};
 use crate::error::{SinkError, bad_record};
@@ -101,7 +101,7 @@ fn take_old_key(earlier: &mut [Entry], id: &str, shape: &Shape) -> Option<Row> {
 fn lost_value_error() -> SinkError {
     let what = "it changes the key and lacks an unchanged value, which cannot be taken from the old row \
                 because the delete is in another partition or is not applied with it";
-    let remedy = format!(
+    let remedy = advice!(
         "skip such records: {}; then restore their rows with a snapshot of the table, {DISCARDS}. To prevent \
          this, read a trail, or make the source log whole rows",
         remedy::Action::set("errors.tolerance", "all")

@@ -3,7 +3,8 @@
 
 use std::sync::Arc;
 
-use highwater_connector::remedy::RESTART;
+use highwater_connector::advice;
+use highwater_connector::remedy::{Advice, RESTART};
 use highwater_sink_task::{KeptRows, Removal, ReplacingRead, review, review_truncation};
 
 use super::session::WriteSession;
@@ -67,8 +68,8 @@ pub(super) async fn check_emptying(
         binding.table.name,
         kept.reason()
     );
-    let remedy = format!(
-        "save the rows that the source does not have, run DELETE FROM {} in the target, and then {RESTART}",
+    let remedy = advice!(
+        "save the rows that the source does not have, run <sql>DELETE FROM {}</sql> in the target, and then {RESTART}",
         binding.name
     );
     Err(stop(code::TABLE, what, remedy))
@@ -88,7 +89,7 @@ pub(super) async fn measure_removal(
     let counts: Vec<u64> = counts.iter().filter_map(|count| count.parse().ok()).collect();
     let [table_rows, rows] = counts[..] else {
         let what = format!("the rows of table {} could not be counted", binding.table.name);
-        return Err(stop(code::TABLE, what, RESTART.to_string()));
+        return Err(stop(code::TABLE, what, Advice::from(RESTART)));
     };
 
     let mut removal = Removal { rows, table_rows, ..Removal::default() };
@@ -161,7 +162,7 @@ pub(super) fn with_key_removals(error: SinkError, removals: &[String]) -> SinkEr
     }
 
     let removals = removals.join("; ");
-    error.with_remedy(format!(
-        "drop the foreign keys that prevent it: {removals}, then run {RESTART}"
+    error.with_remedy(advice!(
+        "drop the foreign keys that prevent it: <sql>{removals}</sql>, then run {RESTART}"
     ))
 }

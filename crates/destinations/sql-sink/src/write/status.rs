@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use highwater_cdc::source::{CodedWarning, warning_code};
-use highwater_connector::Fact;
-use highwater_connector::remedy::DISCARDS;
+use highwater_connector::remedy::{Advice, DISCARDS};
 use highwater_connector::text::hide_row_data;
+use highwater_connector::{Fact, advice};
 use highwater_sink_task::{
     KeptRows, REPAIRED_ROWS_FACT, Reporter, SWEPT_ROWS_FACT, kept_rows_facts,
 };
@@ -66,20 +66,20 @@ pub(super) struct WriterStatus {
     pub(super) counts: Counts,
     pub(super) defects: Defects,
     /// The cause that still stops each table, with its remedy, by the table's id.
-    pub(super) stop_causes: BTreeMap<String, String>,
+    pub(super) stop_causes: BTreeMap<String, Advice>,
     /// Updated at each commit.
     pub(super) waiting_rows: Option<WaitingSummary>,
     /// The lock for which the running statement waits.
     pub(super) lock_wait: Option<LockWait>,
     /// A warning for the status, set while definitions from the source's catalog cannot be applied
     /// to the target.
-    pub(super) schema_warning: Option<String>,
+    pub(super) schema_warning: Option<Advice>,
     /// The warnings about drops that wait for consent.
-    pub(super) held_drops: Vec<String>,
+    pub(super) held_drops: Vec<Advice>,
     /// The wider types that wait for a view to go. No value is affected, so they cause no warning.
     pub(super) postponed_types: Vec<Widening>,
     /// The warnings about connections that are unencrypted after a failed handshake.
-    pub(super) tls_warnings: Vec<String>,
+    pub(super) tls_warnings: Vec<Advice>,
     /// The statement that closes each object which a web role may use, by the object's name.
     pub(super) exposed_objects: BTreeMap<String, String>,
 }
@@ -99,10 +99,10 @@ const MAX_EXPOSED_OBJECTS: usize = 100;
 fn exposure_warning(objects: &BTreeMap<String, String>) -> CodedWarning {
     let statements: Vec<_> =
         objects.values().take(MAX_EXPOSED_OBJECTS).map(String::as_str).collect();
-    let text = format!(
+    let text = advice!(
         "{} of the objects that Highwater has created in the target are open to the role anon or \
          authenticated, which serves a public API, or are the sink's own tables that a default \
-         grantee may write; unless that is intended, run this SQL there: {};",
+         grantee may write; unless that is intended, run this SQL there: <sql>{};</sql>",
         objects.len(),
         statements.join("; ")
     );
@@ -144,18 +144,18 @@ impl WriterStatus {
         self.defects.iter().filter_map(|(table, state)| Some((&**table, state.stop.as_ref()?)))
     }
 
-    fn stop_warning(&self, table: &str, stop: &TableStop) -> String {
+    fn stop_warning(&self, table: &str, stop: &TableStop) -> Advice {
         match self.stop_causes.get(&stop.table_id) {
-            _ if stop.is_resumed => format!(
+            _ if stop.is_resumed => advice!(
                 "table {table} was stopped by an error, and is being read again; no action is needed"
             ),
-            Some(cause) => format!(
+            Some(cause) => advice!(
                 "table {table} is stopped while the others continue, and is read again when this cause is gone: {cause}"
             ),
-            None if stop.claim.is_some() => format!(
+            None if stop.claim.is_some() => advice!(
                 "table {table} was stopped because its name was taken, and is read again; no action is needed"
             ),
-            None => format!(
+            None => advice!(
                 "table {table} was stopped by an error, and is read again within an hour; highwater snapshot reads it at once, which also shows whether the cause remains"
             ),
         }
@@ -341,7 +341,7 @@ mod tests {
         let mut status = WriterStatus::default();
         status.defects.insert("copy".to_owned(), serde_json::from_str(stored).unwrap());
         let cause = format!("{} is too long", highwater_connector::text::row_data("secret"));
-        status.stop_causes.insert("1".to_owned(), cause);
+        status.stop_causes.insert("1".to_owned(), cause.into());
 
         let json = status.stops_by_source();
         assert!(json.starts_with(r#"{"s.a":"table copy is stopped"#), "{json}");

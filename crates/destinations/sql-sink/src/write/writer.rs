@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
+use highwater_connector::remedy::Advice;
 use highwater_connector::{ConnectorError, Retry, TopicPartition};
 use highwater_sink_task::{Destination, Reporter, Round, Traffic, Written};
 use tokio::sync::watch;
@@ -137,7 +138,7 @@ impl Writer {
         Ok(())
     }
 
-    fn stop_causes(&self) -> BTreeMap<String, String> {
+    fn stop_causes(&self) -> BTreeMap<String, Advice> {
         let mut causes = self.catch_up.causes().clone();
         causes.extend(self.applier.tables.gate.causes());
         causes

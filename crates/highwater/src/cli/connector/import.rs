@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use axum::http::Method;
 use highwater_api::Received;
+use highwater_connector::advice;
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::server::configs::{check, patched};
 use highwater_pipeline_traits::server::findings::prerequisites;
@@ -178,7 +179,7 @@ async fn import(
         drop(api.call(Method::DELETE, &highwater_path, None).await);
         let resume_command =
             format!("curl -X PUT {}", shell_word(&format!("{}{path}/resume", connect.url)));
-        let remedy = format!(
+        let remedy = advice!(
             "{}. The connector was not imported; to continue on Kafka Connect: {resume_command}",
             error.remedy
         );

@@ -3,7 +3,7 @@
 
 use axum::http::Method;
 use highwater_cdc::skip::{SKIP_ROWS, SkipList};
-use highwater_connector::remedy::{Action, actions};
+use highwater_connector::remedy::Action;
 use highwater_connector::text::{ROW_DATA_HIDDEN, show_row_data};
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::server::configs::reconfigure;
@@ -27,8 +27,10 @@ pub(super) async fn run(
     let stored = config[SKIP_ROWS].as_str().unwrap_or_default();
 
     let is_stopped_at = |row: &str| {
-        let errors = status.tasks.iter().filter_map(|task| task.trace.as_deref());
-        errors.flat_map(actions).any(|it| matches!(it, Action::Skip { row: own, .. } if own == row))
+        let skips =
+            |it: &Action| matches!(it, Action::Skip { row: own, .. } if show_row_data(own) == row);
+        let mut errors = status.tasks.iter().filter_map(|task| task.details.error.as_ref());
+        errors.any(|error| error.body.advice().actions().any(skips))
     };
     // The server hides row IDs from users who are not administrators.
     if stored == ROW_DATA_HIDDEN || is_stopped_at(ROW_DATA_HIDDEN) {

@@ -8,6 +8,7 @@ use std::io::Write as _;
 use std::path::Path;
 
 use highwater_api::lifecycle::{FileRequest, PipelinePlan};
+use highwater_connector::advice;
 use highwater_connector::files::expand_home;
 use highwater_pipeline::file::PipelineSpec;
 use highwater_pipeline::lifecycle::PIPELINES;
@@ -110,8 +111,7 @@ impl ImportedFile {
         printed: &[String],
     ) -> Result<Report, CommandError> {
         let plan = self.replace_holder(api).await.map_err(|error| {
-            let remedy = format!(
-                "{}. Debezium is stopped, and the server has its offset, so continue with: highwater \
+            let remedy = advice!("{}. Debezium is stopped, and the server has its offset, so continue with: highwater \
                  pipeline apply {}{}",
                 error.remedy,
                 shell_word(&self.request.path),

@@ -12,7 +12,8 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use highwater_api::lifecycle::{FileRequest, PipelinePlan, PlanState};
-use highwater_connector::{Finding, Severity};
+use highwater_connector::remedy::Advice;
+use highwater_connector::{Finding, Severity, advice};
 use highwater_pipeline::file::{MISTAKE, PipelineSpec};
 use highwater_pipeline::lifecycle::{PIPELINES, UNCONFIRMED, applied_files};
 use highwater_pipeline::{file_progress, held, interrupt_change, pipelines_of_file, report_file};
@@ -218,7 +219,7 @@ async fn attempt(caller: &Caller, path: &Path, followed: FollowedFile) -> Attemp
 
     let finding = error.map(|CommandError { code, what, remedy, .. }| {
         tracing::warn!(file, why = format!("{code}: {what}"), "a pipeline file was not applied");
-        unapplied(FileProblem { file, code, what, remedy })
+        unapplied(FileProblem::new(file, code, what, &remedy))
     });
     AttemptEnd { at: Instant::now(), records, finding }
 }
@@ -275,7 +276,9 @@ pub(in crate::server) fn add_file_problems(worker: &Worker, findings: &mut Vec<F
     }
 }
 
-fn unapplied(FileProblem { file, code, what, remedy }: FileProblem) -> Finding {
+fn unapplied(problem: FileProblem) -> Finding {
+    let remedy = problem.advice();
+    let FileProblem { file, code, what, .. } = problem;
     let path = Path::new(&file);
     match code.as_str() {
         UNCONFIRMED => finding(Severity::Warning, UNCONFIRMED, path, what, remedy),
@@ -297,8 +300,8 @@ fn missing_file_findings(
         applied.filter(|(_, path)| path.parent() == folder.as_deref() && !files.contains_key(path));
     gone.map(|(name, path)| {
         let what = format!("the file of pipeline {name} is gone, and the pipeline keeps running");
-        let remedy = format!(
-            "restore the file; or, highwater pipeline delete {}{}",
+        let remedy = advice!(
+            "restore the file; or, <command>highwater pipeline delete {}{}</command>",
             shell_word(&name),
             url_flag(api)
         );
@@ -312,7 +315,7 @@ fn finding(
     code: &'static str,
     path: &Path,
     what: String,
-    remedy: String,
+    remedy: impl Into<Advice>,
 ) -> Finding {
     let reason = "the pipeline is not what its file describes";
     Finding::new(severity, code, what, reason, remedy).about(format!("file {}", path.display()))

@@ -12,6 +12,7 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use highwater_access::{Operation, Resource, sees_row_data};
 use highwater_api::lifecycle::{DeleteRequest, FileRequest, PipelinePlan};
+use highwater_connector::advice;
 use highwater_pipeline::file::PipelineSpec;
 use highwater_pipeline::lifecycle::{self, Context, NOT_FOUND, Notes, Platform as _, recovery};
 use highwater_pipeline::{
@@ -92,7 +93,7 @@ async fn acknowledge(caller: Caller, Path(name): Path<String>, body: Bytes) -> R
 async fn plan(caller: Caller, body: Bytes) -> Response {
     let file = terms_of_sent_file(&body);
     let work = async move |context: Context<'_>| lifecycle::plan(context, &parsed(&body)?).await;
-    respond(reword_for_file(file, perform_with_plan(Pool::Checks, caller, work).await))
+    respond(perform_with_plan(Pool::Checks, caller, file, work).await)
 }
 
 async fn apply(caller: Caller, body: Bytes) -> Response {
@@ -100,7 +101,7 @@ async fn apply(caller: Caller, body: Bytes) -> Response {
     let work = async move |context: Context<'_>| {
         lifecycle::apply(context, &parsed::<FileRequest>(&body)?).await
     };
-    respond(reword_for_file(file, perform_with_plan(Pool::Files, caller, work).await))
+    respond(perform_with_plan(Pool::Files, caller, file, work).await)
 }
 
 /// Returns the terms with which advice refers to the request's pipeline file, or `None` if it cannot be parsed.
@@ -118,22 +119,11 @@ fn terms_of_applied_file(caller: &Caller, pipeline: &str) -> Option<FileTerms> {
     files.into_iter().find(|file| file.pipeline() == pipeline)
 }
 
-/// Rewords the advice in a plan or its error, so that it refers to the pipeline file.
-fn reword_for_file(
-    file: Option<FileTerms>,
-    result: Result<PipelinePlan, CommandError>,
-) -> Result<PipelinePlan, CommandError> {
-    let Some(file) = file else { return result };
-    let mut plan = result.map_err(|mut error| {
-        error.what = file.remedy(&error.what);
-        error.remedy = file.remedy(&error.remedy);
-        error
-    })?;
-
-    for note in plan.notes.iter_mut().chain(&mut plan.details) {
-        *note = file.remedy(note);
-    }
-    Ok(plan)
+/// Rewords the advice in an error, so that it refers to the pipeline file.
+fn reword_error(file: &FileTerms, mut error: CommandError) -> CommandError {
+    error.what = file.remedy(&error.remedy.with_text(error.what)).to_string();
+    error.remedy = file.remedy(&error.remedy);
+    error
 }
 
 async fn tables(caller: Caller, Path(name): Path<String>, RawQuery(query): RawQuery) -> Response {
@@ -151,14 +141,14 @@ async fn edit(caller: Caller, Path(name): Path<String>, body: Bytes) -> Response
     let file = terms_of_applied_file(&caller, &name);
     let work =
         async move |context: Context<'_>| lifecycle::edit(context, &name, &parsed(&body)?).await;
-    respond(reword_for_file(file, perform_with_plan(Pool::Checks, caller, work).await))
+    respond(perform_with_plan(Pool::Checks, caller, file, work).await)
 }
 
 async fn delete(caller: Caller, Path(name): Path<String>, body: Bytes) -> Response {
     let work = async move |context: Context<'_>| {
         lifecycle::delete(context, &name, &parsed::<DeleteRequest>(&body)?).await
     };
-    respond(perform_with_plan(Pool::Checks, caller, work).await)
+    respond(perform_with_plan(Pool::Checks, caller, None, work).await)
 }
 
 async fn recover(caller: Caller, Path(name): Path<String>, body: Bytes) -> Response {
@@ -166,7 +156,7 @@ async fn recover(caller: Caller, Path(name): Path<String>, body: Bytes) -> Respo
     let work = async move |context: Context<'_>| {
         Box::pin(recovery::recover(context, &name, &parsed(&body)?)).await
     };
-    respond(reword_for_file(file, perform_with_plan(Pool::Checks, caller, work).await))
+    respond(perform_with_plan(Pool::Checks, caller, file, work).await)
 }
 
 async fn cutover(caller: Caller, Path(name): Path<String>, body: Bytes) -> Response {
@@ -241,23 +231,37 @@ fn authorise(caller: &Caller) -> Result<(), CommandError> {
     }
     let what = "changing a pipeline needs the rights to change all connectors, streams and topics";
     Err(CommandError::unchanged(Exit::Denied, NOT_ALLOWED, what)
-        .remedy("ask an administrator for the role: highwater user change NAME --role admin"))
+        .remedy(advice!("ask an administrator for the role: <command>highwater user change NAME --role admin</command>")))
 }
 
 /// Runs an operation that returns a plan. Checks the caller's rights first, and adds the notes without secrets.
+/// With a `file`, the advice in the plan or its error refers to that file.
 async fn perform_with_plan(
     pool: Pool,
     caller: Caller,
+    file: Option<FileTerms>,
     work: impl AsyncFnOnce(Context<'_>) -> Result<PipelinePlan, CommandError> + Send + 'static,
 ) -> Result<PipelinePlan, CommandError> {
     authorise(&caller)?;
-    let finish = |mut plan: PipelinePlan, notes: &Notes, platform: &LocalPlatform<'_>| {
-        plan.details = notes.details().iter().map(|note| platform.redact(note)).collect();
-        plan.notes = notes.take().iter().map(|note| platform.redact(note)).collect();
+    let terms = file.clone();
+    let finish = move |mut plan: PipelinePlan, notes: &Notes, platform: &LocalPlatform<'_>| {
+        let print = |note: &String| {
+            let note = platform.redact(note);
+            match &terms {
+                Some(file) => file.remedy(&notes.advice(note)).to_string(),
+                None => note,
+            }
+        };
+        plan.details = notes.details().iter().map(print).collect();
+        plan.notes = notes.take().iter().map(print).collect();
         plan
     };
     let may_read_all = caller.session.sight().is_none_or(|visible| visible.has_table(""));
-    let mut plan = perform_and_finish(pool, caller, work, finish).await?;
+    let result = perform_and_finish(pool, caller, work, finish).await;
+    let mut plan = result.map_err(|error| match &file {
+        Some(file) => reword_error(file, error),
+        None => error,
+    })?;
 
     // The rights to change a pipeline do not include those to read its rows.
     if !may_read_all && !plan.previews.is_empty() {
@@ -287,7 +291,7 @@ async fn perform_and_finish<T: Send + 'static>(
     pool: Pool,
     caller: Caller,
     work: impl AsyncFnOnce(Context<'_>) -> Result<T, CommandError> + Send + 'static,
-    finish: fn(T, &Notes, &LocalPlatform<'_>) -> T,
+    finish: impl FnOnce(T, &Notes, &LocalPlatform<'_>) -> T + Send + 'static,
 ) -> Result<T, CommandError> {
     let operations = Arc::clone(&caller.operations);
     let run = async move || {
@@ -302,7 +306,7 @@ async fn perform_and_finish<T: Send + 'static>(
             Ok(answer) => Ok(finish(answer, &notes, &platform)),
             Err(mut error) => {
                 error.what = platform.redact(&error.what);
-                error.remedy = platform.redact(&error.remedy);
+                error.remedy = error.remedy.map(|text| platform.redact(text));
                 Err(error)
             }
         }

@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use highwater_cdc::baseline::SourceTables;
 use highwater_cdc::repair::Repair;
 use highwater_connector::remedy::Action;
-use highwater_connector::{ConnectorError, TopicPartition};
+use highwater_connector::{ConnectorError, TopicPartition, advice};
 use highwater_kafka_client::OffsetSpec;
 use highwater_pipeline::audit::{AuditServer, Hindrance, Observation, Side};
 use highwater_pipeline::lifecycle::is_changing;
@@ -30,7 +30,7 @@ pub(super) async fn inputs(worker: &Worker, name: &str) -> Result<SinkInputs, Co
     if worker.summary(name).is_none() {
         let what = format!("Connector {name} not found");
         return Err(CommandError::unchanged(Exit::NotFound, "CONNECTOR_NOT_FOUND", what)
-            .remedy("highwater connector list"));
+            .remedy(advice!("<command>highwater connector list</command>")));
     }
     let inputs = worker.sink_inputs(name).await.map_err(|error| {
         let exit = if error.code == "CONFIG_INVALID" { Exit::Refused } else { Exit::Unreachable };

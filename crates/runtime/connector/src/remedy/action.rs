@@ -2,19 +2,19 @@
 
 use std::fmt::{self, Display};
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-use super::OffsetEdit;
-use crate::CONNECTOR_NAME;
+use super::{Advice, OffsetEdit};
 use crate::text::{row_data, shell_word};
+use crate::{CONNECTOR_NAME, advice};
 
-/// [`Action::Restart`], for use in a format string.
+/// [`Action::Restart`], for use in a template.
 pub const RESTART: Action = Action::Restart;
-/// [`Action::Resume`], for use in a format string.
+/// [`Action::Resume`], for use in a template.
 pub const RESUME: Action = Action::Resume;
 
 /// A configuration key or an offset's field, with its value. It displays as `key=value`.
-#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Setting {
     /// The part before the first `=`.
     pub key: String,
@@ -35,9 +35,10 @@ impl Display for Setting {
     }
 }
 
-/// A step that repairs a connector. It displays as a command with [`CONNECTOR_NAME`], in which each
-/// value is one shell word.
-#[derive(Clone, PartialEq, Eq, Debug)]
+/// A step that repairs a connector. In an [`Advice`], it is a command with [`CONNECTOR_NAME`], in
+/// which each value is one shell word. It has no `Display`, so that no string can swallow it.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Action {
     /// Restart the tasks.
     Restart,
@@ -108,13 +109,22 @@ impl Action {
     }
 
     /// Returns the commands that stop the connector, take this action, and resume the connector.
-    pub fn while_stopped(&self) -> String {
-        format!("{}; {self}; {RESUME}", Self::Stop)
+    pub fn while_stopped(&self) -> Advice {
+        advice!("{}; {self}; {RESUME}", Self::Stop)
     }
 
     /// Returns the command for the connector with this name.
-    pub fn of(&self, connector: &str) -> String {
-        self.to_string().replacen(CONNECTOR_NAME, &shell_word(connector), 1)
+    pub fn of(&self, connector: &str) -> Advice {
+        Advice::from(self.clone()).of(connector)
+    }
+
+    /// Returns true if the command is one of `highwater connector`.
+    pub fn manages_connector(&self) -> bool {
+        self.verb().starts_with("connector")
+    }
+
+    pub(super) fn command(&self) -> String {
+        fmt::from_fn(|f| self.write_command(f)).to_string()
     }
 
     const fn verb(&self) -> &'static str {
@@ -136,10 +146,7 @@ impl Action {
             Self::Doctor => "doctor",
         }
     }
-}
-
-impl Display for Action {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    fn write_command(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "highwater {}", self.verb())?;
         match self {
             Self::Doctor => {}

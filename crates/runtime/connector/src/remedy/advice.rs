@@ -1,283 +1,246 @@
-//! A remedy as a list of typed parts, which a printer words for a command or a pipeline file. No
-//! I/O.
-//!
-//! Code that knows its reader builds an [`Advice`]. `ConnectorError`, `Finding`, `Hold` and a
-//! status record have only a string for their remedy, so [`Advice::read`] decodes those.
-//!
-//! `pieces` splits such a string into prose, SQL, shell commands and text in backticks. An
-//! [`Action`] is the meaning of a command that acts on one connector, such as a restart. A
-//! [`Phrase`] is a fixed wording that a printer may replace, such as "restart the task".
-//!
-//! *Row data* is a value from a user's table. A message has it between two markers, so that the
-//! server can hide it.
+//! A remedy's text with its typed steps. No I/O.
 
+use std::collections::BTreeSet;
 use std::fmt::{self, Display};
+use std::ops::{AddAssign, Deref};
 
-use super::{Action, Command, Kind, NEXT_STEP, Phrase, Piece, pieces};
-use crate::text::{ROW_DATA_START, ends_in_row_data};
+use serde::{Deserialize, Serialize};
+
+use super::{Action, Phrase};
+use crate::CONNECTOR_NAME;
+use crate::text::{row_data, shell_word};
 
 /// A remedy or a warning. It displays as the text for a user of commands.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+///
+/// A step has its own text instead of a position. On the way to a reader, secrets and row data are
+/// removed from the text, and warnings are split into lines. A step counts wherever its text
+/// remains whole.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 #[must_use]
-pub struct Advice {
-    parts: Vec<AdvicePart>,
+pub struct Advice(Box<Content>);
+
+/// The fields are boxed, because every `Result` with an error has room for an advice.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+struct Content {
+    text: String,
+    steps: BTreeSet<AdviceStep>,
 }
 
-/// One part of an [`Advice`].
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum AdvicePart {
-    /// Sentences that are the same for every user.
-    Text(String),
-    /// Words that name a connector or a task.
+/// A part of an advice that is more than a sentence.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct AdviceStep {
+    /// The step as the advice has it.
+    pub text: String,
+    /// Its meaning.
+    pub kind: StepKind,
+}
+
+/// The meaning of an [`AdviceStep`].
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum StepKind {
+    /// Words that a printer may replace.
     Phrase(Phrase),
     /// Statements for the database.
-    Sql(String),
+    Sql,
     /// A command that is the same for every user.
-    Command(String),
-    /// A command that the user of a pipeline file may have to replace.
-    Action(AdvisedAction),
-}
-
-/// An action on one connector.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct AdvisedAction {
-    /// The words before the command.
-    pub introduction: Introduction,
-    /// The action.
-    pub action: Action,
-    /// The connector's name.
-    pub connector: String,
-    /// The command, which can have flags that the action lacks, such as `--url`.
-    pub command: String,
-}
-
-/// The words that introduce a command. They do not fit an instruction that replaces it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Introduction {
-    /// The command begins a sentence, or follows a colon.
-    None,
-    /// "To skip it, *run* …"
-    Run,
-    /// "Skip it *with* …"
-    With,
-}
-
-impl Introduction {
-    /// Returns the words before a command.
-    pub const fn before_command(self) -> &'static str {
-        match self {
-            Self::None => "",
-            Self::Run => "run ",
-            Self::With => " with ",
-        }
-    }
-
-    /// Returns the punctuation before an instruction, such as "put these lines into the file".
-    pub const fn before_instruction(self) -> &'static str {
-        match self {
-            Self::None | Self::Run => "",
-            Self::With => ": ",
-        }
-    }
+    Command,
+    /// A command on one connector.
+    Action {
+        /// The command's effect.
+        action: Action,
+        /// The connector's name, or [`CONNECTOR_NAME`].
+        connector: String,
+    },
 }
 
 impl Advice {
-    /// Begins with sentences.
-    pub fn new(text: &str) -> Self {
-        Self::default().text(text)
+    /// Creates an advice from a text and the steps that it may contain.
+    pub fn new(text: impl Into<String>, steps: impl IntoIterator<Item = AdviceStep>) -> Self {
+        Self(Box::new(Content { text: text.into(), steps: BTreeSet::new() })).noting(steps)
     }
 
-    /// Appends sentences.
-    pub fn text(mut self, text: &str) -> Self {
-        self.push(AdvicePart::Text(text.to_owned()));
+    /// Creates an advice that is one command.
+    pub fn command(text: impl Display) -> Self {
+        Self::of_step(text.to_string(), StepKind::Command)
+    }
+
+    /// Creates an advice that is only SQL.
+    pub fn sql(text: impl Display) -> Self {
+        Self::of_step(text.to_string(), StepKind::Sql)
+    }
+
+    pub(super) fn of_step(text: String, kind: StepKind) -> Self {
+        Self::new(text.clone(), [AdviceStep { text, kind }])
+    }
+
+    /// Returns the text.
+    pub fn as_str(&self) -> &str {
+        &self.0.text
+    }
+
+    /// Returns the steps that the text may contain.
+    pub fn steps(&self) -> impl Iterator<Item = AdviceStep> {
+        self.0.steps.iter().cloned()
+    }
+
+    pub(super) fn known_steps(&self) -> &BTreeSet<AdviceStep> {
+        &self.0.steps
+    }
+
+    /// Adds steps that the text, or a message beside it, may contain.
+    pub fn noting(mut self, steps: impl IntoIterator<Item = AdviceStep>) -> Self {
+        self.0.steps.extend(steps.into_iter().filter(|step| !step.text.is_empty()));
         self
     }
 
-    /// Appends the command that takes `action` on `connector`.
-    pub fn command(self, action: Action, connector: &str) -> Self {
-        self.action(Introduction::None, action, connector)
+    /// Returns another text with the same steps, such as an excerpt.
+    pub fn with_text(&self, text: impl Into<String>) -> Self {
+        Self::new(text, self.steps())
     }
 
-    /// Appends "run" and the command that takes `action` on `connector`.
-    pub fn run(self, action: Action, connector: &str) -> Self {
-        self.action(Introduction::Run, action, connector)
-    }
-
-    fn action(mut self, introduction: Introduction, action: Action, connector: &str) -> Self {
-        let command = action.of(connector);
-        let connector = connector.to_owned();
-        self.push(AdvicePart::Action(AdvisedAction { introduction, action, connector, command }));
+    /// Appends text or steps.
+    pub fn then(mut self, more: impl Into<Self>) -> Self {
+        self += more;
         self
     }
 
-    /// Returns the parts in the order of the text.
-    pub fn parts(&self) -> &[AdvicePart] {
-        &self.parts
+    /// Joins advices with a separator.
+    pub fn join(all: impl IntoIterator<Item: Into<Self>>, separator: &str) -> Self {
+        let all = all.into_iter().map(Into::into);
+        all.reduce(|joined: Self, next| joined.then(separator).then(next)).unwrap_or_default()
     }
 
-    /// Decodes a remedy that has travelled as text. The result displays as `text` again.
-    pub fn read(text: &str) -> Self {
-        let mut advice = Self::default();
-        for Piece { text, kind } in pieces(text) {
-            match kind {
-                Kind::Prose => advice.push_prose(text),
-                Kind::Sql => advice.push(AdvicePart::Sql(text.to_owned())),
-                Kind::Shell(commands) => advice.push_commands(&commands),
-                // MySQL also quotes names with backticks, so this is never an action.
-                Kind::Quoted => {
-                    advice = advice.text("`");
-                    advice.push(AdvicePart::Command(text.to_owned()));
-                    advice = advice.text("`");
+    /// Replaces the placeholder [`CONNECTOR_NAME`] with a connector's name.
+    pub fn of(&self, name: &str) -> Self {
+        let word = shell_word(name);
+        let steps = self.steps().map(|mut step| {
+            step.text = step.text.replace(CONNECTOR_NAME, &word);
+            if let StepKind::Action { connector, .. } = &mut step.kind
+                && connector == CONNECTOR_NAME
+            {
+                name.clone_into(connector);
+            }
+            step
+        });
+        Self::new(self.replace(CONNECTOR_NAME, &word), steps)
+    }
+
+    /// Passes every text through `edit`, for example to remove secrets. An action whose command
+    /// changes becomes a plain command, because its values would still have the removed text.
+    pub fn map(&self, edit: impl Fn(&str) -> String) -> Self {
+        let steps = self.steps().map(|step| {
+            let text = edit(&step.text);
+            match step.kind {
+                StepKind::Action { .. } if text != step.text => {
+                    AdviceStep { text, kind: StepKind::Command }
                 }
+                kind => AdviceStep { text, kind },
             }
-        }
-        advice
-    }
-
-    /// Appends sentences, in which each known phrase becomes a part of its own.
-    fn push_prose(&mut self, mut prose: &str) {
-        // Phrases are found from the end of the text, so the parts are collected in reverse order.
-        let mut reversed = Vec::new();
-        while let Some((phrase, place)) = Phrase::last_in(prose) {
-            reversed.push(AdvicePart::Text(prose[place.end..].to_owned()));
-            reversed.push(AdvicePart::Phrase(phrase));
-            prose = &prose[..place.start];
-        }
-
-        self.push(AdvicePart::Text(prose.to_owned()));
-        for part in reversed.into_iter().rev() {
-            self.push(part);
-        }
-    }
-
-    /// Appends a sequence of shell commands, each as an action if it is one.
-    fn push_commands(&mut self, commands: &[Command<'_>]) {
-        for (index, command) in commands.iter().enumerate() {
-            if index > 0 {
-                self.push(AdvicePart::Text(NEXT_STEP.to_owned()));
-            }
-
-            let written = command.text().to_owned();
-            let part = match command.action() {
-                // The values of an action would lose the marks by which row data is hidden.
-                Some(action) if !written.contains(ROW_DATA_START) => {
-                    AdvicePart::Action(AdvisedAction {
-                        introduction: self.take_introduction(),
-                        action,
-                        connector: command.name.clone(),
-                        command: written,
-                    })
-                }
-                _ => AdvicePart::Command(written),
-            };
-            self.push(part);
-        }
-    }
-
-    /// Removes the words that introduce a command from the end of the last sentence.
-    fn take_introduction(&mut self) -> Introduction {
-        let Some(AdvicePart::Text(last)) = self.parts.last_mut() else { return Introduction::None };
-
-        for introduction in [Introduction::Run, Introduction::With] {
-            if let Some(length) = last.strip_suffix(introduction.before_command()).map(str::len) {
-                last.truncate(length);
-                return introduction;
-            }
-        }
-        Introduction::None
-    }
-
-    /// Appends a part, and merges adjacent texts.
-    ///
-    /// The server hides row data in each string of a response separately, so no part may end
-    /// between two markers. A part that would, and everything up to the closing marker, becomes
-    /// text, even if it looks like a command.
-    fn push(&mut self, part: AdvicePart) {
-        let text = part.to_string();
-        let is_text = matches!(part, AdvicePart::Text(_));
-
-        match self.parts.last_mut() {
-            Some(AdvicePart::Text(last)) if is_text || ends_in_row_data(last) => {
-                last.push_str(&text);
-            }
-            _ if text.is_empty() => {}
-            _ if ends_in_row_data(&text) => self.parts.push(AdvicePart::Text(text)),
-            _ => self.parts.push(part),
-        }
+        });
+        Self::new(edit(self), steps)
     }
 }
 
-impl Display for AdvicePart {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Text(text) | Self::Sql(text) | Self::Command(text) => f.write_str(text),
-            Self::Phrase(phrase) => write!(f, "{phrase}"),
-            Self::Action(it) => write!(f, "{}{}", it.introduction.before_command(), it.command),
+impl From<Action> for Advice {
+    fn from(mut action: Action) -> Self {
+        let text = action.command();
+        // The server hides row data in each string of a response, so the value needs its own marks.
+        if let Action::Skip { row, .. } = &mut action {
+            *row = row_data(&row);
         }
+        Self::of_step(text, StepKind::Action { action, connector: CONNECTOR_NAME.to_owned() })
+    }
+}
+
+impl From<Phrase> for Advice {
+    fn from(phrase: Phrase) -> Self {
+        Self::of_step(phrase.text().to_owned(), StepKind::Phrase(phrase))
+    }
+}
+
+impl From<String> for Advice {
+    fn from(text: String) -> Self {
+        Self::new(text, [])
+    }
+}
+
+impl From<&String> for Advice {
+    fn from(text: &String) -> Self {
+        Self::new(text, [])
+    }
+}
+
+impl From<&str> for Advice {
+    fn from(text: &str) -> Self {
+        Self::new(text, [])
+    }
+}
+
+impl From<&Self> for Advice {
+    fn from(advice: &Self) -> Self {
+        advice.clone()
+    }
+}
+
+impl<T: Into<Self>> AddAssign<T> for Advice {
+    fn add_assign(&mut self, more: T) {
+        let Content { text, steps } = *more.into().0;
+        self.0.text += &text;
+        self.0.steps.extend(steps);
+    }
+}
+
+impl Deref for Advice {
+    type Target = str;
+
+    fn deref(&self) -> &str {
+        self.as_str()
     }
 }
 
 impl Display for Advice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.parts.iter().try_for_each(|part| write!(f, "{part}"))
+        self.as_str().fmt(f)
+    }
+}
+
+impl PartialEq<&str> for Advice {
+    fn eq(&self, text: &&str) -> bool {
+        self.as_str() == *text
+    }
+}
+
+impl PartialEq<String> for Advice {
+    fn eq(&self, text: &String) -> bool {
+        self.as_str() == text
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use proptest::prelude::*;
-    use proptest::sample::select;
-
     use super::*;
-    use crate::text::{hide_row_data, row_data};
+    use crate::advice;
+    use crate::remedy::RESTART;
 
-    const FRAGMENTS: &[&str] = &[
-        "highwater connector restart a",
-        "highwater connector patch a k='v; w'",
-        "highwater snapshot a s.secret",
-        "`highwater doctor`",
-        "restart the task",
-        "GRANT secret",
-        "secret",
-        " run ",
-        " with ",
-        "; ",
-        " ",
-        "'",
-        "é",
-    ];
+    #[test]
+    fn a_name_fills_only_the_open_connectors() {
+        let advice = advice!("{RESTART}, {}", Action::Show.of("b")).of("a b");
+        assert_eq!(advice, "highwater connector restart 'a b', highwater connector show b");
 
-    fn fragments() -> impl Strategy<Value = String> {
-        prop::collection::vec(select(FRAGMENTS), 0..8).prop_map(|all| all.concat())
+        let connectors = advice.steps().filter_map(|step| match step.kind {
+            StepKind::Action { connector, .. } => Some(connector),
+            _ => None,
+        });
+        assert!(connectors.eq(["a b", "b"]));
     }
 
     #[test]
-    fn built_advice_is_read_back() {
-        let advice = Advice::new("to skip it, ")
-            .run(Action::set("k", "v; w"), "a b")
-            .text("; ")
-            .command(Action::Restart, "a b");
+    fn a_removed_secret_leaves_no_value_of_an_action() {
+        let advice = advice!("{}; {RESTART}", Action::set("key", "secret"));
+        let masked = advice.map(|text| text.replace("secret", "***"));
 
-        assert_eq!(Advice::read(&advice.to_string()), advice);
-    }
-
-    proptest! {
-        #![proptest_config(highwater_testkit::config(512))]
-
-        #[test]
-        fn every_text_displays_as_it_was_written(text in fragments()) {
-            prop_assert_eq!(Advice::read(&text).to_string(), text);
-        }
-
-        #[test]
-        fn no_part_reveals_row_data(start in "(GRANT |run |'| )?", value in fragments()) {
-            let text = format!("{start}{}; highwater doctor", row_data(value));
-            let advice = Advice::read(&text);
-
-            for part in advice.parts() {
-                prop_assert!(!hide_row_data(&part.to_string()).contains("secret"), "{:?}", part);
-            }
-            prop_assert_eq!(advice.to_string(), text);
-        }
+        assert!(!format!("{masked:?}").contains("secret"), "{masked:?}");
+        assert!(masked.actions().eq([&RESTART]));
     }
 }

@@ -1,19 +1,17 @@
 //! The words with which a remedy announces that it removes rows from a copy (rule R13).
 
-use std::fmt::Display;
-
-use super::with_recovery;
+use super::{Action, Advice, with_recovery};
+use crate::advice;
 
 /// The clause that follows the mention of a snapshot, and precedes its command.
 pub const DISCARDS: &str = "which discards the rows that only a copy has";
 
-/// Returns the remedy for tables that are stale for these `reasons`. `snapshot` is the command that
-/// reads them again.
+/// Returns the remedy for tables that are stale for these `reasons`. `snapshot` reads them again.
 pub fn for_stale_tables<'a>(
     reasons: impl IntoIterator<Item = &'a str>,
-    snapshot: impl Display,
-) -> String {
-    let by_hand = format!("take a snapshot, {DISCARDS}: {snapshot}");
+    snapshot: &Action,
+) -> Advice {
+    let by_hand = advice!("take a snapshot, {DISCARDS}: {snapshot}");
 
     if reasons.into_iter().any(is_doubt) { with_recovery(&by_hand) } else { by_hand }
 }
@@ -27,20 +25,19 @@ pub fn is_doubt(reason: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::remedy::{Action, actions};
 
     #[test]
     fn a_doubt_leads_to_a_recovery_and_the_warning_precedes_the_snapshot() {
         let snapshot = Action::snapshot("s.t");
-        let by_hand = format!("{DISCARDS}: {snapshot}");
+        let by_hand = advice!("{DISCARDS}: {snapshot}");
 
         for (reason, is_recovered) in [("it was rewritten", false), ("A_HISTORY_DOUBTFUL: b", true)]
         {
             let remedy = for_stale_tables(["another cause", reason], &snapshot);
 
             assert_eq!(remedy.starts_with("highwater pipeline recover"), is_recovered, "{remedy}");
-            assert!(remedy.ends_with(&by_hand), "{remedy}");
-            assert!(actions(&remedy).eq([snapshot.clone()]), "{remedy}");
+            assert!(remedy.ends_with(by_hand.as_str()), "{remedy}");
+            assert!(remedy.actions().eq([&snapshot]), "{remedy}");
         }
     }
 }

@@ -1,33 +1,36 @@
-//! The steps of a remedy as values.
+//! Remedies as data: a text, and the commands, statements and phrases in it as typed steps.
 //!
-//! A remedy travels as text: in [`ConnectorError::remedy`](crate::ConnectorError::remedy), and
-//! between workers in the trace of a status record. An [`Action`] therefore has one encoding, its
-//! command line. `Display` writes it, and [`pieces`] reads it back from among the sentences.
-//! A [`Phrase`] is a part of a sentence that is written and read back in the same way.
-//! `Advice` holds a whole remedy as such values, from which a printer words it for its reader.
+//! The code that knows a remedy builds an [`Advice`] with [`advice!`](crate::advice). The steps
+//! travel beside the text in errors, findings and statuses. The console makes its buttons from
+//! them, and a printer rewords them for the user of a pipeline file.
 //!
 //! ```
-//! use highwater_connector::remedy::{Action, actions};
+//! use highwater_connector::advice;
+//! use highwater_connector::remedy::Action;
 //!
 //! let action = Action::set("errors.tolerance", "all");
-//! let remedy = format!("skip such rows: {action}");
-//! assert_eq!(remedy, "skip such rows: highwater connector patch <connector> errors.tolerance=all");
-//! assert!(actions(&remedy).eq([action]));
+//! let remedy = advice!("skip such rows: {action}").of("shop");
+//! assert_eq!(remedy, "skip such rows: highwater connector patch shop errors.tolerance=all");
+//! assert!(remedy.actions().eq([&action]));
 //! ```
 
 mod action;
 mod advice;
+mod clauses;
 mod discard;
 mod offset_edit;
-mod reader;
-mod steps;
+mod parts;
+mod phrase;
+mod template;
+mod wire;
 
 pub use action::{Action, RESTART, RESUME, Setting};
-pub use advice::{Advice, AdvicePart, AdvisedAction, Introduction};
+pub use advice::{Advice, AdviceStep, StepKind};
+pub use clauses::{NEXT_STEP, alternatives, with_recovery};
 pub use discard::{DISCARDS, for_stale_tables, is_doubt};
+pub use highwater_advice_macro::expand_advice;
 pub use offset_edit::OffsetEdit;
-pub use reader::{Command, Kind, Piece, actions, insert_before, pieces, verbs};
-pub use steps::{
-    AS_ADMINISTRATOR, NEXT_STEP, Phrase, RESTART_CONNECTOR, RESTART_TASK, Subcommand, TASK_RETRIES,
-    alternatives, before_restart, followed_by, steps, with_recovery, with_restart_command,
-};
+pub use parts::{AdvicePart, AdvisedAction};
+pub use phrase::{AS_ADMINISTRATOR, Phrase, RESTART_CONNECTOR, RESTART_TASK, TASK_RETRIES};
+pub use template::{Argument, TextArgument, ToAdvice};
+pub use wire::STEPS_FACT;

@@ -2,10 +2,12 @@
 
 use std::fmt::{self, Display};
 
+use serde::{Deserialize, Serialize};
+
 use super::action::{Action, Setting, write_each};
 
 /// An advised change of the stored offset.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 #[must_use]
 pub struct OffsetEdit {
     /// The fields that select one of several offsets.

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use highwater_connector::remedy::{Action, actions};
-use highwater_connector::{Config, ConnectorError, ErrorKind, Retry};
+use highwater_connector::remedy::Action;
+use highwater_connector::{Config, ConnectorError, ErrorKind, Retry, advice};
 
 use super::keys;
 use super::retry_policy::RetryPolicy;
@@ -119,11 +119,11 @@ pub(crate) fn or_tolerated(mut error: ConnectorError) -> ConnectorError {
     // A registry rejects a schema for every record that has it, so the connector would skip them all.
     let may_affect_all = error.code == "SCHEMA_REGISTRY_REFUSED";
     // A sink's own advice can keep the records as dead letters, or say how to restore them.
-    let is_advised = actions(&error.remedy).any(|action| sets_tolerance(&action));
+    let is_advised = error.remedy.actions().any(sets_tolerance);
 
     if error.retry == Retry::Never && !may_affect_all && !is_advised {
         let tolerate = Action::set(keys::TOLERANCE, "all");
-        error.remedy += &format!("; or, to skip such records, run {tolerate}");
+        error.remedy += advice!("; or, to skip such records, run {tolerate}");
     }
     error
 }
@@ -228,13 +228,14 @@ mod tests {
     #[test]
     fn skipping_is_advised_for_a_bad_record() {
         let advised = or_tolerated(lasting());
-        assert!(actions(&advised.remedy).eq([Action::set(keys::TOLERANCE, "all")]));
+        assert!(advised.remedy.actions().eq([&Action::set(keys::TOLERANCE, "all")]));
     }
 
     #[test]
     fn skipping_is_not_advised_beside_a_dead_letter_topic() {
         let settings = [(keys::TOLERANCE, "all"), ("errors.deadletterqueue.topic.name", "dead")];
-        let remedy = format!("keep such records: {}", Action::set_all(&settings));
+        let remedy =
+            highwater_connector::advice!("keep such records: {}", Action::set_all(&settings));
         let error = ConnectorError::stop("X", ErrorKind::Data, "it is odd", remedy.clone());
         assert_eq!(or_tolerated(error).remedy, remedy);
     }

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_connector::remedy::{Action, RESUME};
-use highwater_connector::{ErrorKind, Finding, Severity, TopicPartition};
+use highwater_connector::remedy::{Action, Advice, RESUME};
+use highwater_connector::{ErrorKind, Finding, Severity, TopicPartition, advice};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -149,8 +149,8 @@ fn unreachable_worker(worker_id: &str, refusal: &Refusal) -> Finding {
         other => ("WORKER_TLS_FAILED", other.message()),
     };
     let reason = "requests that must be forwarded to that worker fail; tasks keep running";
-    let remedy = format!(
-        "highwater explain {code}; also run highwater doctor --url with the URL of {worker_id}"
+    let remedy = advice!(
+        "<command>highwater explain {code}</command>; also run highwater doctor --url with the URL of {worker_id}"
     );
     Finding::new(Severity::Warning, code, what, reason, remedy).about(format!("worker {worker_id}"))
 }
@@ -311,14 +311,14 @@ fn of_part(status: &Status, impact: Impact) -> Option<Finding> {
             error.code,
             format!("retrying since {}: {}", status.since, error.what),
             impact.retried,
-            error.remedy.as_str(),
+            &error.remedy,
         )),
         (State::Paused | State::Stopped, _) => Some(Finding::new(
             Severity::Warning,
             NOT_RUNNING,
             format!("it has been {} since {}", status.state.name().to_lowercase(), status.since),
             impact.paused,
-            RESUME.to_string(),
+            Advice::from(RESUME),
         )),
         _ => None,
     }
@@ -351,7 +351,7 @@ fn of_transforms(herder: &Herder, name: &str) -> Option<Finding> {
             "TRANSFORM_WITHOUT_EFFECT",
             Vec::from_iter(warnings).join("; "),
             "records pass unchanged, including any value that the transform was meant to hide",
-            format!("correct or remove the transform; {show} lists its keys", show = Action::Show),
+            advice!("correct or remove the transform; {} lists its keys", Action::Show),
         )
     })
 }

@@ -1,7 +1,7 @@
 //! The doctor's finding for a sink that started after retention had deleted part of its trail.
 
 use highwater_connector::remedy::{Action, DISCARDS};
-use highwater_connector::{Finding, Severity};
+use highwater_connector::{Finding, Severity, advice};
 
 use crate::herder::Herder;
 
@@ -16,7 +16,7 @@ pub(super) fn examine(herder: &Herder, name: &str) -> Option<Finding> {
             "retention had deleted records of {topics} before the sink started, or they may hold hidden values"
         ),
         "the target lacks those changes, because no snapshot has replaced them",
-        format!(
+        advice!(
             "if the target needs every row, request a snapshot of the source's tables, {DISCARDS}; \
              then end this warning: {}",
             Action::set("begin", "earliest")

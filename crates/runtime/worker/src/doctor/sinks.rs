@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use highwater_api::warnings::{Acknowledgement, MISSED_CHANGES};
 use highwater_cdc::rules::{ReplacingWebhook, Warning};
-use highwater_connector::remedy::{Action, DISCARDS, RESTART};
-use highwater_connector::{Finding, Severity};
+use highwater_connector::remedy::{Action, Advice, DISCARDS, RESTART};
+use highwater_connector::{Finding, Severity, advice};
 use tokio::time::timeout;
 
 use super::acknowledged;
@@ -68,8 +68,8 @@ async fn of_partial_rows(herder: &Herder, plan: &Plan) -> Option<Finding> {
 }
 
 /// Returns the remedy of a warning that only a person can end, after `first_step`.
-fn ending_advice(first_step: &str) -> String {
-    format!(
+fn ending_advice(first_step: &str) -> Advice {
+    advice!(
         "{first_step}, then end this warning with the command that its pipeline's status prints; \
          or, for a sink outside a pipeline, with: {RESTART}"
     )
@@ -138,7 +138,7 @@ fn of_dead_letters(count: u64) -> Finding {
         "DEAD_LETTERS_PENDING",
         format!("{count} {subject} neither replayed nor dismissed"),
         "the target lacks these records, and the dead-letter topic keeps them only for its retention time",
-        Action::DeadLetters.to_string(),
+        Advice::from(Action::DeadLetters),
     )
 }
 

@@ -2,9 +2,9 @@
 //! source.
 
 use highwater_api::snapshots::{SnapshotProgress, SnapshotState};
-use highwater_connector::remedy::{Action, DISCARDS, is_doubt, with_recovery};
+use highwater_connector::remedy::{Action, Advice, DISCARDS, STEPS_FACT, is_doubt, with_recovery};
 use highwater_connector::text::shell_word;
-use highwater_connector::{Finding, Severity, StaleTable};
+use highwater_connector::{Finding, Severity, StaleTable, advice};
 
 use crate::herder::Herder;
 use crate::status::{State, Status};
@@ -45,7 +45,7 @@ fn of_sink(task: &Status) -> Option<Finding> {
             "TABLE_STALE",
             fact(task, "warnings").unwrap_or(what).clone(),
             effect,
-            remedy.clone(),
+            Advice::in_facts(remedy, fact(task, STEPS_FACT).map(String::as_str)),
         ));
     }
 
@@ -70,8 +70,8 @@ fn of_sink(task: &Status) -> Option<Finding> {
         "TABLE_STALE",
         fact(task, "warnings")?.clone(),
         "the target differs from the source until a snapshot of the whole table completes",
-        format!(
-            "take a snapshot, {DISCARDS}, with the pipeline's name: highwater snapshot SOURCE {}",
+        advice!(
+            "take a snapshot, {DISCARDS}, with the pipeline's name: <command>highwater snapshot SOURCE {}</command>",
             tables.join(" ")
         ),
     ))
@@ -99,7 +99,7 @@ fn finding(stale: &[StaleTable]) -> Option<Finding> {
     }
 
     let tables: Vec<_> = named.iter().map(|stale| stale.table.clone()).collect();
-    let mut remedy = Action::Snapshot(tables).to_string();
+    let mut remedy = Advice::from(Action::Snapshot(tables));
     if stale.iter().any(|table| is_doubt(&table.reason)) {
         remedy = with_recovery(&remedy);
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use highwater_cdc::ReadReason;
 use highwater_connector::remedy::Action;
-use highwater_connector::{ActionWrite, ConnectorError, ErrorKind, Generation, Outcome};
+use highwater_connector::{ActionWrite, ConnectorError, ErrorKind, Generation, Outcome, advice};
 use highwater_kafka_client::OutgoingRecord;
 use serde_json::{Value, json};
 
@@ -206,7 +206,7 @@ fn refusal_after_stop(name: &str, refusal: Refusal) -> Refusal {
         Refusal::Source(error) => Refusal::Source(error.keeping(kept)),
         Refusal::NotStopped(_) => {
             let what = format!("connector {name} did not stop in time, or was resumed");
-            let remedy = format!("retry when {} reports STOPPED", Action::Show.of(name));
+            let remedy = advice!("retry when {} reports STOPPED", Action::Show.of(name));
             let error =
                 ConnectorError::stop("CONNECTOR_NOT_STOPPED", ErrorKind::Position, what, remedy);
             Refusal::Connector(error.keeping(kept))

@@ -8,8 +8,8 @@ pub(crate) use remote::answer_barriers;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_connector::text::shell_word;
-use highwater_connector::{ConnectorError, ErrorKind, Routing, StaleTable};
+use highwater_connector::remedy::{Action, Advice};
+use highwater_connector::{ConnectorError, ErrorKind, Routing, StaleTable, advice};
 use highwater_kafka_client::OffsetSpec;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -138,8 +138,7 @@ impl BarrierWaiter {
             TargetState::Stopped => "stopped",
         };
         let what = format!("connector {name} is {state}, so it cannot reach a barrier");
-        let remedy = format!("highwater connector resume {}", shell_word(name));
-        Err(rejected(NOT_RUNNING, what, remedy))
+        Err(rejected(NOT_RUNNING, what, Action::Resume.of(name)))
     }
 
     /// Returns the status of a connector's first task, if the task is on this worker. Returns an
@@ -183,10 +182,14 @@ fn unsupported(name: &str) -> Refusal {
         "connector {name} has no barriers; only a PostgreSQL, MySQL or SQL Server source with one \
          database or server has them"
     );
-    rejected(UNSUPPORTED, what, "watch the connector's lag with highwater status".to_owned())
+    rejected(
+        UNSUPPORTED,
+        what,
+        advice!("watch the connector's lag with <command>highwater status</command>"),
+    )
 }
 
-fn rejected(code: &'static str, what: String, remedy: String) -> Refusal {
+fn rejected(code: &'static str, what: String, remedy: Advice) -> Refusal {
     let error = ConnectorError::stop(code, ErrorKind::Source, what, remedy);
     Refusal::Connector(error.keeping("everything: nothing was changed"))
 }

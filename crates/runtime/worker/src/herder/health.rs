@@ -223,6 +223,7 @@ mod tests {
             stored: StoredStatus {
                 state,
                 trace: (state == State::Failed).then(|| "odd".to_owned()),
+                error: None,
                 worker_id: "b:1".to_owned(),
                 generation: 1,
                 version: None,

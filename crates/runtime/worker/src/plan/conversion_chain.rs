@@ -9,7 +9,9 @@ use highwater_cdc::skip::SkipList;
 use highwater_connect_data::{Converter, DataError, Role, unknown_options};
 use highwater_connector::remedy::RESTART_CONNECTOR;
 use highwater_connector::text::row_data;
-use highwater_connector::{ConnectorError, ErrorKind, Header, LogRecord, Problem, SchemaAndValue};
+use highwater_connector::{
+    ConnectorError, ErrorKind, Header, LogRecord, Problem, SchemaAndValue, advice,
+};
 use highwater_kafka_client::OutgoingRecord;
 use highwater_transforms::{Chain, Record, Shape, TransformError};
 
@@ -234,20 +236,20 @@ impl RoleConverter {
         let error = match error {
             DataError::RegistryUnreachable(_) => ConnectorError::again(code, ErrorKind::Data, what),
             DataError::RegistryRefused(_) if self.converter.has_misconfigured_registry() => {
-                let remedy = format!(
+                let remedy = advice!(
                     "correct {key}.{url} and the converter's credentials, or grant access in the \
                      registry and {RESTART_CONNECTOR}"
                 );
                 ConnectorError::stop(code, ErrorKind::Configuration, what, remedy)
             }
             DataError::RegistryRefused(_) => {
-                let remedy = format!(
+                let remedy = advice!(
                     "fix the subject in the registry and {RESTART_CONNECTOR}, or correct {key}.{url}"
                 );
                 ConnectorError::stop(code, ErrorKind::Data, what, remedy)
             }
             DataError::Unfit(_) => {
-                let remedy = format!(
+                let remedy = advice!(
                     "set {key} and its options to match the data, then {RESTART_CONNECTOR}"
                 );
                 ConnectorError::stop(code, ErrorKind::Data, what, remedy)
@@ -312,7 +314,7 @@ fn full_name(kind: &str, named: &str) -> String {
 
 fn not_transformed(failed: TransformError) -> Box<Failure> {
     let code = failed.code();
-    let remedy = format!(
+    let remedy = advice!(
         "change transforms.{} or add a predicate that excludes such records, then {RESTART_CONNECTOR}",
         failed.transform
     );

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use highwater_connector::remedy::{Action, RESTART_TASK, TASK_RETRIES};
-use highwater_connector::{ConnectorError, ErrorKind, Problem};
+use highwater_connector::{ConnectorError, ErrorKind, Problem, advice};
 
 use super::sink_pipeline::SinkPipeline;
 use super::source_pipeline::SourcePipeline;
@@ -129,7 +129,7 @@ async fn replan_with_secrets<T: Send + 'static>(
 fn secret_unavailable(problems: &[Problem]) -> ConnectorError {
     let what = format!("a secret is unavailable: {}", listed(problems));
     ConnectorError {
-        remedy: format!(
+        remedy: advice!(
             "provide the secret at the location that the configuration refers to; {TASK_RETRIES}"
         ),
         ..ConnectorError::again("SECRET_UNAVAILABLE", ErrorKind::Configuration, what)
@@ -144,7 +144,7 @@ fn invalid_secret(problems: &[Problem]) -> ConnectorError {
             "a value that the configuration refers to is no longer valid: {}",
             listed(problems)
         ),
-        format!("correct the referenced value, then {RESTART_TASK}"),
+        advice!("correct the referenced value, then {RESTART_TASK}"),
     )
 }
 
@@ -159,6 +159,6 @@ fn reference_moved(name: &str) -> ConnectorError {
         ErrorKind::Configuration,
         "a reference in the configuration now resolves to a different source, sink or topic than when the \
          configuration was submitted",
-        format!("submit the same configuration again: {}", Action::Update.of(name)),
+        advice!("submit the same configuration again: {}", Action::Update.of(name)),
     )
 }

@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use highwater_connector::{BY_ITSELF, ConnectorError, ErrorKind};
+use highwater_connector::{ConnectorError, ErrorKind, by_itself};
 
 /// Runs `call`, and returns a description of its panic as the error. After a panic, anything that
 /// the call borrowed may be inconsistent and must not be used.
@@ -28,7 +28,7 @@ pub(crate) fn isolated<'a, T: 'a>(
 /// Returns the retriable `TASK_PANICKED` error. `how` describes the panic.
 pub(crate) fn panicked(how: &str) -> ConnectorError {
     ConnectorError {
-        remedy: format!("{BY_ITSELF}; report this with the server's log"),
+        remedy: by_itself().then("; report this with the server's log"),
         ..ConnectorError::again(
             "TASK_PANICKED",
             ErrorKind::Source,
@@ -42,7 +42,7 @@ pub(crate) fn no_response_error(about: &str, timeout: Duration) -> ConnectorErro
     let what = format!("the source did not respond to {about} within {timeout:?}");
     ConnectorError {
         remedy: "check that the source is running and reachable from this server, then retry"
-            .to_owned(),
+            .into(),
         ..ConnectorError::again("SOURCE_SILENT", ErrorKind::Source, what)
     }
 }

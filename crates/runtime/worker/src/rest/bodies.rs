@@ -23,6 +23,10 @@ pub(super) struct ErrorBody {
     pub(super) kept: String,
     #[serde(rename = "do")]
     pub(super) remedy: String,
+    /// The commands, statements and phrases in `do`, for Highwater's own clients.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(default)]
+    pub(super) advised: Vec<serde_json::Value>,
 }
 
 /// The worker's versions and its cluster.

@@ -4,6 +4,8 @@
 use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use highwater_connector::advice;
+use highwater_connector::remedy::{Action, Advice};
 
 use super::bodies::ErrorBody;
 use crate::herder::{Refusal, ResourceKind};
@@ -76,9 +78,9 @@ impl Refusal {
             Self::NotFound(_) => self.body_with(
                 "CONNECTOR_NOT_FOUND",
                 UNCHANGED,
-                "list the connectors: highwater connector list",
+                advice!("list the connectors: <command>highwater connector list</command>"),
             ),
-            Self::Unknown(thing, _) => self.body_with(thing.code(), UNCHANGED, &thing.remedy()),
+            Self::Unknown(thing, _) => self.body_with(thing.code(), UNCHANGED, thing.remedy()),
             Self::Exists(_) => self.body_with(
                 "CONNECTOR_EXISTS",
                 UNCHANGED,
@@ -88,15 +90,12 @@ impl Refusal {
             Self::Declared { file, .. } => self.body_with(
                 "CONNECTOR_DECLARED",
                 UNCHANGED,
-                &format!("edit or remove {file}; the server applies the change within seconds"),
+                format!("edit or remove {file}; the server applies the change within seconds"),
             ),
             Self::NotStopped(name) => self.body_with(
                 "CONNECTOR_NOT_STOPPED",
                 UNCHANGED,
-                &format!(
-                    "highwater connector stop {}",
-                    highwater_connector::text::shell_word(name)
-                ),
+                Action::Stop.of(name),
             ),
             Self::StalePlan(_) => self.body_with(
                 "OFFSET_PLAN_STALE",
@@ -111,7 +110,7 @@ impl Refusal {
             Self::GroupInUse { session, .. } => self.body_with(
                 "SINK_GROUP_IN_USE",
                 UNCHANGED,
-                &format!(
+                format!(
                     "wait {} s for the session of a killed task or static member to expire, then retry the \
                      request; stop any consumer in this group that is not a task of the connector",
                     session.as_secs_f64()
@@ -122,7 +121,7 @@ impl Refusal {
                 self.body_with("REQUEST_INVALID", UNCHANGED, remedy)
             }
             Self::Unreadable { form, .. } => {
-                self.body_with("REQUEST_INVALID", UNCHANGED, &format!("send {form}"))
+                self.body_with("REQUEST_INVALID", UNCHANGED, format!("send {form}"))
             }
             Self::Invalid(_) => self.body_with(
                 "CONFIG_INVALID",
@@ -155,7 +154,7 @@ impl Refusal {
             Self::CallerUnknownThere { url, .. } => self.body_with(
                 "WORKER_CALLER_UNKNOWN",
                 UNCHANGED,
-                &format!(
+                format!(
                     "use the console or the API at {url}; or, use the command line with a token or a password; \
                      or, set worker.forward_cert, worker.forward_key and worker.forward_users on the servers"
                 ),
@@ -173,14 +172,16 @@ impl Refusal {
         }
     }
 
-    fn body_with(&self, code: &'static str, kept: &str, remedy: &str) -> ErrorBody {
+    fn body_with(&self, code: &'static str, kept: &str, remedy: impl Into<Advice>) -> ErrorBody {
+        let remedy = remedy.into();
         ErrorBody {
             error_code: self.status().as_u16().into(),
             message: self.message(),
             code,
             what: self.message(),
             kept: kept.to_owned(),
-            remedy: remedy.to_owned(),
+            remedy: remedy.to_string(),
+            advised: remedy.advised(),
         }
     }
 }

@@ -66,8 +66,8 @@ impl Redactor {
         if self.is_empty() {
             return error;
         }
-        let ConnectorError { what, kept, remedy, .. } = &error;
-        let [what, kept, remedy] = [what, kept, remedy].map(|text| self.text(text));
+        let [what, kept] = [&error.what, &error.kept].map(|text| self.text(text));
+        let remedy = error.remedy.map(|text| self.text(text));
         ConnectorError { what, kept, remedy, sql: self.sql(error.sql), ..error }
     }
 
@@ -78,8 +78,8 @@ impl Redactor {
 
     /// Returns a finding without the secrets.
     pub(crate) fn finding(&self, finding: Finding) -> Finding {
-        let Finding { what, reason, remedy, .. } = &finding;
-        let [what, reason, remedy] = [what, reason, remedy].map(|text| self.text(text));
+        let [what, reason] = [&finding.what, &finding.reason].map(|text| self.text(text));
+        let remedy = finding.remedy.map(|text| self.text(text));
         Finding { what, reason, remedy, sql: self.sql(finding.sql), ..finding }
     }
 

@@ -3,8 +3,8 @@
 
 use std::sync::atomic::Ordering;
 
-use highwater_connector::remedy::{Action, RESTART};
-use highwater_connector::{ConnectorError, ErrorKind};
+use highwater_connector::remedy::{Action, Advice, RESTART};
+use highwater_connector::{ConnectorError, ErrorKind, advice};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
@@ -55,20 +55,20 @@ impl Blocked {
             return None;
         }
 
-        let blocked = |since, kind, what: String, remedy: String| Self {
+        let blocked = |since, kind, what: String, remedy: Advice| Self {
             cause: ConnectorError::stop(STANDS_STILL, kind, what, remedy),
             since,
         };
-        let restart = || RESTART.to_string();
+        let restart = || Advice::from(RESTART);
         let log_stall =
             status.stall.since().zip(status.stall.describe_stall(now)).map(|(since, what)| {
-                blocked(since, ErrorKind::Log, what, "check the log: highwater doctor".to_owned())
+                blocked(since, ErrorKind::Log, what, advice!("check the log: {}", Action::Doctor))
             });
         let blocked_by_target = |since_ms, what: &str| {
             let since = long_wait_start(since_ms, now)?;
             let remedy = match &status.restarts {
                 Some(restarts) => restarts.error.remedy.clone(),
-                None => format!("fix the target; the sink continues by itself: {}", Action::Show),
+                None => advice!("fix the target; the sink continues by itself: {}", Action::Show),
             };
             Some(blocked(since, ErrorKind::Sink, format!("{what} since {since:.0}"), remedy))
         };

@@ -41,14 +41,13 @@ impl Held {
         let seen = self.seen.to_string();
         match &self.hold {
             Ok(None) => Value::Null,
-            Ok(Some(hold)) => json!({
+            Ok(Some(hold)) => hold.remedy.set_in(json!({
                 "says": hold.says,
-                "do": hold.remedy,
                 "by_hand": hold.by_hand,
                 "pressing": hold.pressing,
                 "facts": facts_json(&hold.facts),
                 "seen": seen,
-            }),
+            })),
             Err(why) => json!({
                 "says": format!("the data that the source retains for this connector is unknown: {why}"),
                 "seen": seen,
@@ -374,12 +373,7 @@ pub(crate) fn stale_json(tables: &[StaleTable]) -> Value {
 /// Returns an error as a JSON object with the fields `code`, `what` (the problem), `kept` (the data
 /// that was not lost) and `do` (the remedy).
 pub(crate) fn error_json(error: &ConnectorError) -> Value {
-    json!({
-        "code": error.code,
-        "what": error.what,
-        "kept": error.kept,
-        "do": error.remedy,
-    })
+    error.remedy.set_in(json!({ "code": error.code, "what": error.what, "kept": error.kept }))
 }
 
 #[cfg(test)]
@@ -432,7 +426,7 @@ mod tests {
         assert_eq!(status.highwater_fields().get("hold"), None, "not asked yet");
         let hold = Hold {
             says: "slot a holds 7 bytes".to_owned(),
-            remedy: "resume".to_owned(),
+            remedy: "resume".into(),
             by_hand: "drop slot a".to_owned(),
             pressing: false,
             facts: vec![("held_bytes", "7".to_owned())],

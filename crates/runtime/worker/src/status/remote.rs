@@ -2,15 +2,15 @@
 //! is still in the group.
 
 use highwater_api::InstanceStatus;
-use highwater_connector::remedy::{RESTART, RESUME};
-use highwater_connector::{Finding, Severity};
+use highwater_connector::remedy::{Advice, RESTART, RESUME};
+use highwater_connector::{Finding, Severity, advice};
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::impact::Impact;
 use super::report::PartReport;
 use super::state::State;
-use super::trace::{self, TraceError};
+use super::trace::{self, StoredError};
 use crate::secrets::Redactor;
 
 /// The code with which `highwater doctor` reports a paused or stopped connector.
@@ -23,6 +23,8 @@ const NO_REPORT: &str = "The state is unknown, because its server does not repor
 pub(crate) struct StoredStatus {
     pub(crate) state: State,
     pub(crate) trace: Option<String>,
+    /// The error in the trace. Kafka Connect does not write it.
+    pub(crate) error: Option<StoredError>,
     /// The worker that reported the status.
     pub(crate) worker_id: String,
     /// The group generation at the time of the report.
@@ -58,7 +60,7 @@ struct UnknownState {
     unknown: bool,
     activity: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    error: Option<Value>,
+    error: Option<StoredError>,
 }
 
 impl RemoteStatus {
@@ -70,7 +72,7 @@ impl RemoteStatus {
             None => json!(UnknownState {
                 unknown: true,
                 activity: self.activity(),
-                error: self.trace_error().map(|error| error.json())
+                error: self.stored.error.clone()
             }),
         };
 
@@ -84,14 +86,9 @@ impl RemoteStatus {
             .is_some_and(|it| it.status.highwater.get("unconfirmed_since").is_some())
     }
 
-    /// Returns the error parsed from the trace, if a Highwater worker wrote it.
-    fn trace_error(&self) -> Option<TraceError> {
-        trace::told(self.stored.trace.as_deref()?)
-    }
-
-    /// Returns the error message of a Highwater trace, or else the trace's first line.
+    /// Returns the error's cause, or else the trace's first line.
     fn what(&self) -> Option<String> {
-        self.trace_error().map(|error| error.what).or_else(|| self.headline())
+        self.stored.error.as_ref().map(|error| error.what.clone()).or_else(|| self.headline())
     }
 
     /// Returns the first line of the trace.
@@ -126,8 +123,8 @@ impl RemoteStatus {
             return Some(self.gone(group, redactor));
         }
 
-        let error = self.trace_error().unwrap_or_else(|| self.foreign_error(redactor));
-        let TraceError { code, what, kept, remedy } = error;
+        let error = self.stored.error.clone().unwrap_or_else(|| self.foreign_error(redactor));
+        let StoredError { code, what, kept, remedy } = error;
         match state {
             State::Failed => Some(Finding::new(
                 Severity::Error,
@@ -148,20 +145,20 @@ impl RemoteStatus {
                 NOT_RUNNING,
                 format!("{}, as reported by {worker_id}", state.name().to_lowercase()),
                 impact.paused,
-                RESUME.to_string(),
+                Advice::from(RESUME),
             )),
             State::Unassigned | State::Running => None,
         }
     }
 
-    /// Builds an error from a trace that is not in Highwater's format.
-    fn foreign_error(&self, redactor: &Redactor) -> TraceError {
+    /// Builds an error from a record that has only a trace.
+    fn foreign_error(&self, redactor: &Redactor) -> StoredError {
         let headline = self.headline().unwrap_or_else(|| "no cause was reported".to_owned());
-        TraceError {
+        StoredError {
             code: "TASK_FAILED_ELSEWHERE".to_owned(),
             what: redactor.text(&headline),
             kept: "the stored position and everything already in the log".to_owned(),
-            remedy: format!("fix the reported error, then {RESTART}"),
+            remedy: advice!("fix the reported error, then {RESTART}"),
         }
     }
 
@@ -200,6 +197,7 @@ mod tests {
         let stored = StoredStatus {
             state,
             trace: trace.map(str::to_owned),
+            error: None,
             worker_id: "w2.example:8083".to_owned(),
             generation: 3,
             version: None,
@@ -207,8 +205,11 @@ mod tests {
         RemoteStatus { stored, worker, report: None }
     }
 
-    fn ours() -> String {
-        ConnectorError::stop("X_1", ErrorKind::Data, "a row is odd", "mend it").to_string()
+    fn ours(state: State) -> RemoteStatus {
+        let error = ConnectorError::stop("X_1", ErrorKind::Data, "a row is odd", "mend it");
+        let mut status = part(state, Some(&error.to_string()), at());
+        status.stored.error = serde_json::from_value(crate::status::error_json(&error)).unwrap();
+        status
     }
 
     fn found(part: &RemoteStatus) -> Option<(String, Severity, String)> {
@@ -218,11 +219,11 @@ mod tests {
 
     #[test]
     fn remote_error_keeps_its_code_and_names_the_worker() {
-        let failed = part(State::Failed, Some(&ours()), at());
+        let failed = ours(State::Failed);
         let (code, severity, what) = found(&failed).unwrap();
         assert_eq!((code.as_str(), severity), ("X_1", Severity::Error));
         assert_eq!(what, "on w2.example:8083: a row is odd");
-        let (code, severity, what) = found(&part(State::Restarting, Some(&ours()), at())).unwrap();
+        let (code, severity, what) = found(&ours(State::Restarting)).unwrap();
         assert_eq!((code.as_str(), severity), ("X_1", Severity::Warning));
         assert_eq!(what, "retrying on w2.example:8083: a row is odd");
         let (code, _, what) = found(&part(State::Paused, None, at())).unwrap();
@@ -257,13 +258,13 @@ mod tests {
 
     #[test]
     fn remote_status_shows_the_report_and_which_worker_to_ask() {
-        let failed = part(State::Failed, Some(&ours()), at());
+        let failed = ours(State::Failed);
         let shown = json!(failed.shown());
         assert_eq!(
             (&shown["state"], &shown["worker_id"]),
             (&json!("FAILED"), &json!("w2.example:8083"))
         );
-        assert_eq!((&shown["trace"], shown.get("version")), (&json!(ours()), None));
+        assert_eq!((&shown["trace"], shown.get("version")), (&json!(failed.stored.trace), None));
         assert_eq!(shown["highwater"]["error"]["code"], "X_1");
         assert_eq!(shown["highwater"]["unknown"], true);
         let says =

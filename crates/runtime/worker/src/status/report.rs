@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_api::streams::StreamStatus;
 use highwater_api::{ConnectorState, InstanceStatus};
+use highwater_connector::remedy::Advice;
 use highwater_connector::{Finding, Severity};
 use serde::{Deserialize, Serialize};
 
@@ -122,6 +123,21 @@ pub struct FileProblem {
     pub what: String,
     /// The action to take.
     pub remedy: String,
+    /// The steps in the remedy.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub advised: Vec<serde_json::Value>,
+}
+
+impl FileProblem {
+    /// Creates the problem of the file at the path `file`.
+    pub fn new(file: String, code: String, what: String, remedy: &Advice) -> Self {
+        Self { file, code, what, remedy: remedy.to_string(), advised: remedy.advised() }
+    }
+
+    /// Returns the remedy with its steps.
+    pub fn advice(&self) -> Advice {
+        Advice::received(&self.remedy, &self.advised)
+    }
 }
 
 /// A warning or an error of the doctor.
@@ -132,7 +148,8 @@ pub(crate) struct SharedFinding {
     subject: String,
     what: String,
     reason: String,
-    remedy: String,
+    #[serde(flatten)]
+    remedy: Advice,
 }
 
 impl From<Finding> for SharedFinding {

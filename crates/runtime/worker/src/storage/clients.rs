@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use highwater_connector::remedy::{RESTART_CONNECTOR, TASK_RETRIES};
-use highwater_connector::{ConnectorError, ErrorKind, OwnRecord, SideTopics};
+use highwater_connector::remedy::{Advice, RESTART_CONNECTOR, TASK_RETRIES};
+use highwater_connector::{ConnectorError, ErrorKind, OwnRecord, SideTopics, advice};
 use highwater_kafka_client::{
     Admin, ErrorCode, KafkaError, Lease, ReadRecord, Reader, TransactionSettings, Writer,
     WriterSettings,
@@ -125,7 +125,7 @@ pub(crate) fn log_error(error: &KafkaError) -> ConnectorError {
         let mut retriable = ConnectorError::again(code, ErrorKind::Log, error.to_string());
         if error.is(ErrorCode::LEADER_NOT_AVAILABLE) {
             // The partition may be damaged, which retries cannot fix.
-            retriable.remedy = format!(
+            retriable.remedy = advice!(
                 "{TASK_RETRIES}; if the error persists, the partition is offline, and the log of the \
                  server that hosts it names the file and the remedy"
             );
@@ -145,13 +145,13 @@ fn transaction_error(error: &KafkaError) -> Option<ConnectorError> {
             "PRODUCER_FENCED",
             ErrorKind::Log,
             what,
-            format!(
+            advice!(
                 "run this connector on only one server: stop the other server, or give it another \
                  worker.group_id; then {RESTART_CONNECTOR}"
             ),
         ),
         KafkaError::TransactionTimedOut { .. } => ConnectorError {
-            remedy: format!(
+            remedy: advice!(
                 "{TASK_RETRIES} from its stored position; if the error recurs, the log or \
                  the source is too slow: raise producer.override.transaction.timeout.ms"
             ),
@@ -165,21 +165,21 @@ fn transaction_error(error: &KafkaError) -> Option<ConnectorError> {
 }
 
 /// Returns the remedy for a permanent rejection by the log.
-fn remedy(error: &KafkaError) -> String {
+fn remedy(error: &KafkaError) -> Advice {
     if error.is(ErrorCode::MESSAGE_TOO_LARGE) {
-        format!("raise max.message.bytes of the topic, then {RESTART_CONNECTOR}")
+        advice!("raise max.message.bytes of the topic, then {RESTART_CONNECTOR}")
     } else if error.is(ErrorCode::RECORD_LIST_TOO_LARGE) {
-        format!("raise segment.bytes of the topic, then {RESTART_CONNECTOR}")
+        advice!("raise segment.bytes of the topic, then {RESTART_CONNECTOR}")
     } else if error.is(ErrorCode::TOPIC_AUTHORIZATION_FAILED) {
-        format!(
+        advice!(
             "grant this server's user permission to write to the topic, then {RESTART_CONNECTOR}"
         )
     } else if error.is(ErrorCode::SASL_AUTHENTICATION_FAILED) {
-        format!(
+        advice!(
             "correct the server's --kafka-config and restart the server, or {RESTART_CONNECTOR}"
         )
     } else {
-        format!("fix the cause of the rejection, then {RESTART_CONNECTOR}")
+        advice!("fix the cause of the rejection, then {RESTART_CONNECTOR}")
     }
 }
 

@@ -394,7 +394,7 @@ mod tests {
 
         let mut later = Shortfall::default();
         later.add_stored(&first.write());
-        let expected = ["cause", "remedy"].map(|it| CodedWarning::new("X", ["s.t@1"], it.into()));
+        let expected = ["cause", "remedy"].map(|it| CodedWarning::new("X", ["s.t@1"], it));
         assert_eq!(later.clauses("receiver_differs"), expected);
     }
 

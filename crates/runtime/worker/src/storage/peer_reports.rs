@@ -194,6 +194,7 @@ mod tests {
         let stored = StoredStatus {
             state,
             trace: None,
+            error: None,
             worker_id: worker.to_owned(),
             generation: 3,
             version: None,

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::record::record;
 use crate::distributed::Work;
-use crate::status::{State, Status, StoredStatus};
+use crate::status::{State, Status, StoredStatus, error_json};
 
 const CONNECTOR: &str = "status-connector-";
 const TASK: &str = "status-task-";
@@ -48,13 +48,16 @@ impl Work {
         author: StatusAuthor<'_>,
         version: Option<&str>,
     ) -> OutgoingRecord {
-        let value = json!({
+        let mut value = json!({
             "state": status.state.name(),
             "trace": status.trace(),
             "worker_id": author.worker_id,
             "generation": author.generation,
             "version": version,
         });
+        if let Some(error) = &status.error {
+            value["error"] = error_json(error);
+        }
         record(topic, &self.status_key(), Some(&value))
     }
 
@@ -81,6 +84,7 @@ fn parse_status(value: &[u8]) -> Option<StoredStatus> {
     Some(StoredStatus {
         state: State::from_name(&text("state")?)?,
         trace: text("trace"),
+        error: value.get("error").and_then(|it| serde_json::from_value(it.clone()).ok()),
         worker_id: text("worker_id").unwrap_or_default(),
         generation: value.get("generation").and_then(Value::as_i64).unwrap_or_default(),
         version: text("version"),

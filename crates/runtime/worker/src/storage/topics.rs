@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 
 use highwater_connector::remedy::RESTART_CONNECTOR;
-use highwater_connector::{ConnectorError, ErrorKind, Retention, Routing, SideTopic, Writers};
+use highwater_connector::{
+    ConnectorError, ErrorKind, Retention, Routing, SideTopic, Writers, advice,
+};
 use highwater_kafka_client::{Admin, ErrorCode, KafkaError, NewTopic};
 
 use super::clients::log_error;
@@ -167,7 +169,7 @@ fn creation_error(error: &KafkaError, replication: i16, key: &str) -> ConnectorE
     if replication < 0 || !error.is(ErrorCode::INVALID_REPLICATION_FACTOR) {
         return log_error(error);
     }
-    let remedy = format!(
+    let remedy = advice!(
         "set {key}, which is {replication}, to at most the number of brokers, then {RESTART_CONNECTOR}"
     );
     ConnectorError::stop("LOG_REFUSED", ErrorKind::Log, error.to_string(), remedy)
@@ -180,7 +182,7 @@ async fn require_existing(admin: &Admin, topic: &str) -> Result<(), ConnectorErr
             "TOPIC_MISSING",
             ErrorKind::Log,
             format!("topic {topic} does not exist, and this server does not create topics for connectors"),
-            format!("create the topic and {RESTART_CONNECTOR}, or set worker.topic_creation_enable=true"),
+            advice!("create the topic and {RESTART_CONNECTOR}, or set worker.topic_creation_enable=true"),
         )
     })
 }
@@ -192,7 +194,7 @@ pub(crate) fn internal_topic_error(topic: &str) -> ConnectorError {
         "TOPIC_UNFIT",
         ErrorKind::Log,
         format!("topic {topic} is an internal topic"),
-        format!(
+        advice!(
             "use another topic in the connector's configuration or its transforms, then {RESTART_CONNECTOR}"
         ),
     )

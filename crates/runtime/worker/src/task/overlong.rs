@@ -1,7 +1,7 @@
 //! Detects a source transaction that can never finish within the Kafka transaction timeout.
 
 use highwater_connector::remedy::RESTART_CONNECTOR;
-use highwater_connector::{ConnectorError, Retry, SourceOffset};
+use highwater_connector::{ConnectorError, Retry, SourceOffset, advice};
 
 use crate::config::{Boundary, Delivery, Transactions};
 use crate::storage::TRANSACTION_TIMED_OUT;
@@ -43,7 +43,7 @@ impl Overlong {
             error.what,
             timeout.as_millis()
         );
-        let remedy = format!(
+        let remedy = advice!(
             "set transaction.boundary=poll, or raise the connector's \
              producer.override.transaction.timeout.ms, then {RESTART_CONNECTOR}"
         );

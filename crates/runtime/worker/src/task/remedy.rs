@@ -1,10 +1,9 @@
 //! Adds restart instructions to the advice in an error that leaves a task FAILED.
 
 use highwater_connector::remedy::{
-    Action, NEXT_STEP, RESTART, TASK_RETRIES, actions, followed_by, steps, with_recovery,
-    with_restart_command,
+    Action, Advice, NEXT_STEP, RESTART, TASK_RETRIES, with_recovery,
 };
-use highwater_connector::{ConnectorError, ErrorKind, LostPosition, Retry};
+use highwater_connector::{ConnectorError, ErrorKind, LostPosition, Retry, advice};
 
 use crate::plan::TaskPlan;
 
@@ -28,22 +27,20 @@ fn replaces_restart(action: &Action) -> bool {
 /// the advice must tell the user to restart the task and must not promise a retry.
 pub(super) fn for_failed_task(mut error: ConnectorError) -> ConnectorError {
     if error.retry == Retry::Backoff {
-        let advice: Vec<_> =
-            steps(&error.remedy).filter(|step| !TASK_RETRIES.is_in(step)).collect();
-        let advice = if advice.is_empty() {
-            "fix the reported error".to_owned()
-        } else {
-            advice.join(NEXT_STEP)
-        };
-        error.remedy = format!("retries stopped because errors.retry.timeout expired: {advice}");
+        let clauses = error.remedy.clauses().filter(|clause| !clause.has(TASK_RETRIES));
+        let mut advice = Advice::join(clauses, NEXT_STEP);
+        if advice.is_empty() {
+            advice += "fix the reported error";
+        }
+        error.remedy = advice!("retries stopped because errors.retry.timeout expired: {advice}");
     }
 
-    let advised: Vec<_> = actions(&error.remedy).collect();
-    match with_restart_command(&error.remedy) {
+    let advised: Vec<_> = error.remedy.actions().cloned().collect();
+    match error.remedy.with_restart_command() {
         _ if advised.contains(&Action::Restart) => {}
         Some(completed) => error.remedy = completed,
         None if advised.iter().any(replaces_restart) => {}
-        None => error.remedy = followed_by(&error.remedy, RESTART),
+        None => error.remedy = error.remedy.followed_by(RESTART),
     }
     error
 }
@@ -63,11 +60,12 @@ pub(super) fn offer_recovery(plan: &TaskPlan, mut error: ConnectorError) -> Conn
 
 #[cfg(test)]
 mod tests {
-    use highwater_connector::BY_ITSELF;
+    use highwater_connector::by_itself;
+    use highwater_connector::remedy::RESTART_TASK;
 
     use super::*;
 
-    fn completed(retry: Retry, remedy: &str) -> String {
+    fn completed(retry: Retry, remedy: Advice) -> Advice {
         let error = ConnectorError::stop("X_1", ErrorKind::Source, "it failed", remedy);
         for_failed_task(ConnectorError { retry, ..error }).of("a").remedy
     }
@@ -75,12 +73,12 @@ mod tests {
     #[test]
     fn a_remedy_gets_the_restart_unless_it_starts_the_task() {
         for (remedy, expected) in [
-            ("GRANT x", "GRANT x; then highwater connector restart a"),
+            ("GRANT x".into(), "GRANT x; then highwater connector restart a"),
             (
-                "restart the task: it resumes",
+                advice!("{RESTART_TASK}: it resumes"),
                 "restart the task (highwater connector restart a): it resumes",
             ),
-            ("highwater connector patch a k=v", "highwater connector patch a k=v"),
+            (Action::set("k", "v").into(), "highwater connector patch a k=v"),
         ] {
             assert_eq!(completed(Retry::Never, remedy), expected);
         }
@@ -89,8 +87,8 @@ mod tests {
     #[test]
     fn expired_retries_are_no_longer_promised() {
         for (remedy, advice) in [
-            (BY_ITSELF, "fix the reported error"),
-            ("check the port; the task retries automatically", "check the port"),
+            (by_itself(), "fix the reported error"),
+            (advice!("check the port; {TASK_RETRIES}"), "check the port"),
         ] {
             let expected = format!(
                 "retries stopped because errors.retry.timeout expired: {advice}; then highwater \

@@ -20,7 +20,7 @@ pub(crate) mod kind {
     pub(crate) const ANONYMOUS_GTID: u8 = 34;
     pub(crate) const PREVIOUS_GTIDS: u8 = 35;
     pub(crate) const XA_PREPARE: u8 = 38;
-    pub(crate) const PAYLOAD: u8 = 40;
+    pub(super) const PAYLOAD: u8 = 40;
     pub(crate) const TAGGED_GTID: u8 = 42;
     pub(crate) const ANNOTATE_ROWS: u8 = 160;
     pub(crate) const MARIADB_GTID: u8 = 162;
@@ -31,7 +31,7 @@ pub(crate) mod kind {
     ///
     /// These are the stop event, statement context events, file blocks of `LOAD DATA`, group
     /// replication events, the second heartbeat type, checkpoints and encryption events.
-    pub(crate) const HARMLESS: [u8; 13] = [3, 5, 9, 11, 13, 14, 17, 28, 36, 37, 41, 161, 164];
+    pub(super) const HARMLESS: [u8; 13] = [3, 5, 9, 11, 13, 14, 17, 28, 36, 37, 41, 161, 164];
 }
 
 const HEADER_BYTES: usize = 19;

@@ -6,7 +6,7 @@ use highwater_cdc::debezium::Signal;
 use highwater_cdc::source::Command;
 use highwater_cdc::{Cell, Op};
 use highwater_connector::remedy::DISCARDS;
-use highwater_connector::{ConnectorError, ErrorKind, NO_CASCADE_HEADER};
+use highwater_connector::{ConnectorError, ErrorKind, NO_CASCADE_HEADER, advice};
 use highwater_database::mysql::reader::lossy;
 
 use super::{Window, key_of, sort_key};
@@ -300,7 +300,7 @@ fn unknown_event(open: &OpenTransaction, kind: u8) -> ConnectorError {
         code::UNREADABLE,
         ErrorKind::Data,
         format!("the transaction at {} has {what}", open.start),
-        format!(
+        advice!(
             "skip the transaction, and then request a snapshot of the tables that it changed, {DISCARDS}: {}",
             skip_to(&open.end)
         ),

@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 
 use highwater_connector::remedy::DISCARDS;
-use highwater_connector::{ConnectorError, ErrorKind};
+use highwater_connector::{ConnectorError, ErrorKind, advice};
 
 use crate::binlog::transaction::{Body, Ending, Transaction};
 use crate::catalog::{Catalog, server_log};
@@ -114,7 +114,7 @@ fn purged_transaction_error(xid: &str, end: &Location) -> ConnectorError {
         code::XA,
         ErrorKind::Data,
         format!("XA transaction {xid} committed at {end}, but the file with its rows was purged"),
-        format!(
+        advice!(
             "skip the commit, and then request a snapshot of the tables that it changed, {DISCARDS}: {}",
             skip_to(end)
         ),

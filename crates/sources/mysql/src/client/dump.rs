@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Buf as _;
-use highwater_connector::remedy::Action;
+use highwater_connector::remedy::{Action, Advice};
 use highwater_connector::{ConnectorError, ErrorKind};
 use highwater_database::Engine;
 use highwater_database::mysql::reader::Malformed;
@@ -207,7 +207,7 @@ impl Dump {
                 code::SERVER_ID,
                 ErrorKind::Configuration,
                 what,
-                Action::set("database.server.id", 0).to_string(),
+                Advice::from(Action::set("database.server.id", 0)),
             )
         } else if has(&["purged", "Could not find first log file"]) {
             purged(message)

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use highwater_cdc::source::{CodedWarning, Warnings, warning_code};
 use highwater_cdc::task::Background;
-use highwater_connector::Fact;
+use highwater_connector::{Fact, advice};
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
@@ -88,7 +88,7 @@ impl Monitor {
         warnings.put_all("preflight", self.findings.borrow().warnings());
 
         let stall = self.backlog.stall().map(Stall::finding).map(|it| {
-            CodedWarning::of_finding(&it, format!("{}: {}. Do: {}", it.code, it.what, it.remedy))
+            CodedWarning::of_finding(&it, advice!("{}: {}. Do: {}", it.code, it.what, it.remedy))
         });
         warnings.put_all("replica", stall);
         let failure = self.heartbeat_failure.borrow().clone();

@@ -2,8 +2,8 @@
 //! start position.
 
 use highwater_cdc::source::StoredOffset as _;
-use highwater_connector::remedy::{DISCARDS, OffsetEdit};
-use highwater_connector::{ConnectorError, ErrorKind};
+use highwater_connector::remedy::{Advice, DISCARDS, OffsetEdit};
+use highwater_connector::{ConnectorError, ErrorKind, advice};
 
 use super::{Gtids, Location, Offset, Start};
 use crate::error::{Result, code, start_over};
@@ -322,7 +322,7 @@ impl ServerLog {
                 offset.position_text(),
                 self.server
             ),
-            format!(
+            advice!(
                 "set database.hostname and database.port to the original server or its replica; or {}",
                 start_over()
             ),
@@ -335,7 +335,7 @@ impl ServerLog {
             "server {} lacks transactions that were already delivered: the position is {gtids}, and the server has {}",
             self.server, self.history
         );
-        let remedy = format!(
+        let remedy = advice!(
             "wait if the server is still replicating; if it will never receive them, {}",
             start_over()
         );
@@ -348,7 +348,7 @@ pub(crate) fn purged(detail: &str) -> ConnectorError {
         code::PURGED,
         ErrorKind::Position,
         format!("the server has purged binary logs that were not read yet: {detail}"),
-        format!("keep binary logs for longer, and {}", start_over()),
+        advice!("keep binary logs for longer, and {}", start_over()),
     )
 }
 
@@ -376,7 +376,7 @@ pub(crate) fn unlogged(offset: &Offset, purged: &Gtids) -> ConnectorError {
         offset.gtids.clone().unwrap_or_default()
     );
     let accept = OffsetEdit::default().remove("gtids_complete").because("no captured rows");
-    let remedy = format!(
+    let remedy = advice!(
         "{}; or, if they changed no captured table, accept them: {}",
         start_over(),
         accept.while_stopped()
@@ -386,7 +386,7 @@ pub(crate) fn unlogged(offset: &Offset, purged: &Gtids) -> ConnectorError {
 
 /// Returns the commands with which an operator skips a transaction. `end` is the binlog location
 /// after the transaction.
-pub(crate) fn skip_to(end: &Location) -> String {
+pub(crate) fn skip_to(end: &Location) -> Advice {
     let edit = OffsetEdit::default().set("file", &end.file).set("pos", end.offset);
     edit.allow_skip().because("skip one transaction").while_stopped()
 }

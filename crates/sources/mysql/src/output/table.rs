@@ -71,7 +71,7 @@ pub(crate) fn topic(output: &mut Output, name: &TableName) -> Result<Arc<str>> {
     // The binary log keeps the old name, so a rename alone does not help.
     let remedy = "exclude the table from capture, and to capture it, rename it afterwards; \
                   or set topic.routing=trail";
-    output.topic(name).map_err(|error| ConnectorError { remedy: remedy.to_owned(), ..error })
+    output.topic(name).map_err(|error| ConnectorError { remedy: remedy.into(), ..error })
 }
 
 /// The columns and record key of a table as consumers see them, after the settings that exclude

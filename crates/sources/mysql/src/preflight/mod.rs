@@ -13,8 +13,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use highwater_cdc::source::CodedWarning;
-use highwater_connector::remedy::{AS_ADMINISTRATOR, RESTART};
-use highwater_connector::{ConnectorError, ErrorKind, Finding, Severity, SourceOffset};
+use highwater_connector::remedy::{AS_ADMINISTRATOR, Advice, NEXT_STEP, RESTART};
+use highwater_connector::{ConnectorError, ErrorKind, Finding, Severity, SourceOffset, advice};
 use highwater_database::Engine;
 use highwater_database::mysql::Connection;
 
@@ -57,9 +57,9 @@ impl Report {
         let warnings = self.findings.iter().filter(|finding| finding.severity > Severity::Note);
         let warnings = warnings.filter(|finding| finding.code != code::CASCADE);
         let line = |finding: &Finding| {
-            let mut line = format!("{}: {}", finding.code, finding.what);
+            let mut line = advice!("{}: {}", finding.code, finding.what);
             if finding.code == code::SETTING {
-                line += &format!(". Do: {}", finding.remedy.replace('\n', " "));
+                line += advice!(". Do: {}", finding.remedy.map(|text| text.replace('\n', " ")));
             }
             CodedWarning::of_finding(finding, line)
         };
@@ -78,13 +78,12 @@ impl Report {
     /// start.
     pub(crate) fn check(&self) -> Result<()> {
         let Some(first) = self.errors.first() else { return Ok(()) };
-        let joined = |part: fn(&ConnectorError) -> &str| {
-            self.errors.iter().map(part).collect::<Vec<_>>().join("; ")
-        };
+        let causes: Vec<&str> = self.errors.iter().map(|error| error.what.as_str()).collect();
+        let remedies = Advice::join(self.errors.iter().map(|error| &error.remedy), NEXT_STEP);
         let sql: Vec<&str> = self.errors.iter().filter_map(|error| error.sql.as_deref()).collect();
         Err(ConnectorError {
-            what: joined(|error| &error.what),
-            remedy: format!("{}; {RESTART}", joined(|error| &error.remedy)),
+            what: causes.join("; "),
+            remedy: advice!("{remedies}; {RESTART}"),
             sql: (!sql.is_empty()).then(|| sql.join("\n").into()),
             ..first.clone()
         })
@@ -151,7 +150,7 @@ pub(crate) async fn denied(
             )
         })
         .collect();
-    let remedy = format!("{AS_ADMINISTRATOR} {}", statements.join("; "));
+    let remedy = advice!("{AS_ADMINISTRATOR} {}", statements.join("; "));
     Ok(ConnectorError::stop(code::PRIVILEGE, ErrorKind::Source, what, remedy).fixed_by(statements))
 }
 
@@ -180,7 +179,7 @@ pub(crate) fn stored_offset(
     if is_debezium_offset(offset) && !settings.accepts_debezium_offset {
         let what = "the offset was written by Debezium, but the configuration does not specify the formats that Debezium used";
         return Err(ConnectorError {
-            remedy: "set debezium.defaults=true".to_owned(),
+            remedy: "set debezium.defaults=true".into(),
             ..DIALECT.wrong_config(what)
         });
     }
@@ -226,7 +225,7 @@ fn warning(
     code: &'static str,
     what: impl Into<String>,
     reason: &str,
-    remedy: impl Into<String>,
+    remedy: impl Into<Advice>,
 ) -> Finding {
     Finding::new(Severity::Warning, code, what, reason, remedy)
 }

@@ -30,12 +30,12 @@ pub(crate) async fn check_offset_change(
         Err(error) if error.retry == Retry::Backoff && error.code != code::AHEAD => Err(error),
         Err(ConnectorError { what, code: code::RESET, .. }) => Ok(OffsetDecision::Refused {
             what: format!("the offset is wrong, or {what}"),
-            remedy: OFFSET_FORMAT_REMEDY.to_owned(),
+            remedy: OFFSET_FORMAT_REMEDY.into(),
         }),
         Err(ConnectorError { what, kind: ErrorKind::Position | ErrorKind::Data, code, .. })
             if code != code::CONFIG =>
         {
-            Ok(OffsetDecision::Refused { what, remedy: OFFSET_FORMAT_REMEDY.to_owned() })
+            Ok(OffsetDecision::Refused { what, remedy: OFFSET_FORMAT_REMEDY.into() })
         }
         Err(ConnectorError { what, remedy, .. }) => Ok(OffsetDecision::Refused { what, remedy }),
     }

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use highwater_connector::remedy::{AS_ADMINISTRATOR, Action};
-use highwater_connector::{ConnectorError, ErrorKind, Finding, Severity};
+use highwater_connector::remedy::{AS_ADMINISTRATOR, Action, Advice};
+use highwater_connector::{ConnectorError, ErrorKind, Finding, Severity, advice};
 use highwater_database::mysql::{Connection, Flavor};
 use highwater_database::{Engine, Service, TakesEffect};
 
@@ -79,18 +79,18 @@ impl HostingFacts {
 
     /// Returns instructions for setting a server variable, and the SQL statement if it can be set
     /// with one.
-    fn fix(&self, name: &str, value: &str, is_dynamic: bool) -> (String, Option<String>) {
+    fn fix(&self, name: &str, value: &str, is_dynamic: bool) -> (Advice, Option<String>) {
         let (scope, option_file_step) = match self.hosting {
             Hosting::Managed(service) => {
                 // Aurora applies the settings of its binary log only at a reboot.
                 let is_immediate = is_dynamic && service != Service::Aurora;
                 let effect =
                     if is_immediate { TakesEffect::AtOnce } else { TakesEffect::AtRestart };
-                return (service.set(Engine::MySql, name, value, effect), None);
+                return (service.set(Engine::MySql, name, value, effect).into(), None);
             }
             Hosting::Own(_) if !is_dynamic => {
                 return (
-                    format!(
+                    advice!(
                         "add {name}={value} to the server's option file, and restart the server"
                     ),
                     None,
@@ -102,13 +102,13 @@ impl HostingFacts {
             }
         };
         let statement = format!("SET {scope} {name} = {value}");
-        (format!("{AS_ADMINISTRATOR} {statement}{option_file_step}"), Some(statement))
+        (advice!("{AS_ADMINISTRATOR} <sql>{statement}</sql>{option_file_step}"), Some(statement))
     }
 }
 
 pub(super) fn check(facts: &HostingFacts, server_id: Option<u32>, report: &mut Report) {
     let Report { variables, errors, .. } = report;
-    let mut error = |what: String, (remedy, sql): (String, Option<String>)| {
+    let mut error = |what: String, (remedy, sql): (Advice, Option<String>)| {
         let error = ConnectorError::stop(code::SETTING, ErrorKind::Source, what, remedy);
         errors.push(if sql.is_some() { error.fixed_by(sql) } else { error });
     };
@@ -120,20 +120,23 @@ pub(super) fn check(facts: &HostingFacts, server_id: Option<u32>, report: &mut R
         (Some(8 | 9 | 11..), _) | (Some(10), Some(5_u32..))
     ) {
         let what = format!("the server's version is {}", variables.get("version"));
-        error(what, ("upgrade to MySQL 8.0 or MariaDB 10.5, or later".to_owned(), None));
+        error(what, ("upgrade to MySQL 8.0 or MariaDB 10.5, or later".into(), None));
     }
 
     if variables.get("log_bin") != "ON" {
         let fix = match facts.hosting {
             Hosting::Managed(Service::Rds) => {
-                ("turn on automated backups for the instance".to_owned(), None)
+                ("turn on automated backups for the instance".into(), None)
             }
             Hosting::Managed(Service::Aurora) => (
-                facts.fix("binlog_format", "ROW", false).0 + "; connect to the writer's endpoint",
+                facts
+                    .fix("binlog_format", "ROW", false)
+                    .0
+                    .then("; connect to the writer's endpoint"),
                 None,
             ),
             Hosting::Managed(Service::CloudSql) => {
-                ("turn on point-in-time recovery, or binary logging on a replica".to_owned(), None)
+                ("turn on point-in-time recovery, or binary logging on a replica".into(), None)
             }
             Hosting::Managed(_) | Hosting::Own(_) => facts.fix("log_bin", "binlog", false),
         };
@@ -144,7 +147,7 @@ pub(super) fn check(facts: &HostingFacts, server_id: Option<u32>, report: &mut R
         let (remedy, sql) = facts.fix("binlog_format", "ROW", true);
         error(
             format!("binlog_format is {}, not ROW", variables.get("binlog_format")),
-            (remedy + "; reconnect the applications", sql),
+            (remedy.then("; reconnect the applications"), sql),
         );
     }
 
@@ -172,7 +175,7 @@ pub(super) fn check(facts: &HostingFacts, server_id: Option<u32>, report: &mut R
             code::SERVER_ID,
             ErrorKind::Configuration,
             what,
-            Action::set("database.server.id", 0).to_string(),
+            Advice::from(Action::set("database.server.id", 0)),
         ));
     }
     advise(facts, report);
@@ -254,7 +257,7 @@ fn advise(
                 .to_owned(),
         };
         let statement = "CALL mysql.rds_set_configuration('binlog retention hours', 168)";
-        let mut remedy = format!("{AS_ADMINISTRATOR} {statement}");
+        let mut remedy = advice!("{AS_ADMINISTRATOR} {statement}");
         if facts.retention_hours.is_none() {
             remedy += "; then grant this user EXECUTE ON PROCEDURE mysql.rds_show_configuration";
         }
@@ -267,7 +270,7 @@ fn advise(
         let what = format!("gtid_mode is {}, not ON", variables.get("gtid_mode"));
         let reason = "the pipeline cannot continue on a replica after a failover";
         let remedy =
-            facts.fix("gtid_mode", "ON", false).0 + "; it needs enforce_gtid_consistency=ON";
+            facts.fix("gtid_mode", "ON", false).0.then("; it needs enforce_gtid_consistency=ON");
         findings.push(Finding::new(note, code::SETTING, what, reason, remedy));
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use highwater_cdc::filter::work_table_notice;
 use highwater_cdc::schema::SchemaHistory;
 use highwater_cdc::source::Name as _;
-use highwater_connector::{ConnectorError, ErrorKind, Finding, Severity};
+use highwater_connector::{ConnectorError, ErrorKind, Finding, Severity, advice};
 use highwater_database::Engine;
 use highwater_database::mysql::{Connection, Row};
 
@@ -140,7 +140,7 @@ async fn check_patterns(
             .await?;
             error = ConnectorError {
                 code: code::TABLE,
-                remedy: format!("check the spelling; {}", grant.remedy),
+                remedy: advice!("check the spelling; {}", grant.remedy),
                 ..grant
             };
         }

@@ -2,8 +2,8 @@
 //! tables, and transaction-precise system versioning.
 
 use highwater_cdc::source::{CodedWarning, Name as _};
-use highwater_connector::remedy::Action;
-use highwater_connector::{ConnectorError, ErrorKind};
+use highwater_connector::remedy::{Action, Advice};
+use highwater_connector::{ConnectorError, ErrorKind, advice};
 use highwater_database::mysql::{Connection, Flavor};
 
 use super::{Report, warning};
@@ -58,9 +58,9 @@ fn joined(names: impl IntoIterator<Item = impl ToString>) -> String {
 }
 
 /// Returns the advice, for an error message, on how to exclude `tables` from capture.
-fn exclusion_remedy(filter: &Filter, tables: &[TableName]) -> String {
+fn exclusion_remedy(filter: &Filter, tables: &[TableName]) -> Advice {
     if !filter.tables.include.is_empty() {
-        return format!("change table.include.list so that it does not match {}", joined(tables));
+        return advice!("change table.include.list so that it does not match {}", joined(tables));
     }
     let pattern = |name: &TableName| {
         let escaped = |letter: char| match letter {
@@ -72,7 +72,7 @@ fn exclusion_remedy(filter: &Filter, tables: &[TableName]) -> String {
     };
     let earlier = Some(filter.exclude_list.clone()).filter(|list| !list.is_empty());
     let patterns: Vec<String> = earlier.into_iter().chain(tables.iter().map(pattern)).collect();
-    format!("exclude it: {}", Action::set("table.exclude.list", patterns.join(",")))
+    advice!("exclude it: {}", Action::set("table.exclude.list", patterns.join(",")))
 }
 
 /// Reports captured tables with cascading foreign keys, because InnoDB changes child rows without

@@ -254,7 +254,7 @@ impl SourceRow for Image<'_> {
     }
 
     fn fault(RowError(cause): RowError, _: &SourceSettings) -> RowFault {
-        RowFault { cause, fix: "stop capturing the column or the table".to_owned() }
+        RowFault { cause, fix: "stop capturing the column or the table".into() }
     }
 }
 

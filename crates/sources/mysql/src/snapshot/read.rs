@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use highwater_cdc::SnapshotMark;
 use highwater_cdc::source::warning_code;
-use highwater_connector::ConnectorError;
+use highwater_connector::{ConnectorError, advice};
 use highwater_database::Engine;
 use highwater_database::mysql::{ClientError, Connection, Flavor};
 
@@ -229,7 +229,7 @@ impl Step<'_> {
                 );
                 let grant = format!("LOCK TABLES ON {}.*", Engine::MySql.quoted(&name.database));
                 let error = preflight::denied(&mut lock, what, [grant]).await?;
-                let text = format!("{}: {}; {}", error.code, error.what, error.remedy);
+                let text = advice!("{}: {}; {}", error.code, error.what, error.remedy);
                 self.source.cx.warnings.warn(LOCK_WARNING, error.code, name, text);
             }
             Err(_) => {}

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use highwater_cdc::source::{CapturedTables as _, CodedWarning, SnapshotMode, warning_code};
 use highwater_connector::remedy::OffsetEdit;
-use highwater_connector::{ConnectorError, SourceOffset};
+use highwater_connector::{ConnectorError, SourceOffset, advice};
 
 use crate::catalog::{Catalog, current_run, server_log};
 use crate::changes::{LogReader, Progress};
@@ -202,7 +202,7 @@ fn advise_on_lost_state(error: ConnectorError) -> ConnectorError {
         return error;
     }
     let commands = OffsetEdit::default().remove("state").because("state lost").while_stopped();
-    let remedy = format!(
+    let remedy = advice!(
         "restore the topic; or forget unfinished snapshots and accept the tables as they are now: {commands}"
     );
     ConnectorError { remedy, ..error }

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use highwater_cdc::settings::ChangeHandling;
+use highwater_connector::advice;
 use highwater_connector::remedy::RESTART_CONNECTOR;
 
 use super::known::{Drift, UNLOGGED};
@@ -229,7 +230,7 @@ impl Tracker {
         let known = Known::settle(None, &described_table(cx, name), outlook, origin).known;
         match outlook.map(|found| &found.current) {
             Some(DictionaryLookup::Denied | DictionaryLookup::Missing) => {
-                let text = format!(
+                let text = advice!(
                     "{name} is not in the dictionary for this user, so no snapshot has its earlier rows; \
                      grant SELECT on it and {RESTART_CONNECTOR}"
                 );

@@ -9,7 +9,7 @@ use highwater_cdc::schema::CHANGES_REPLACED;
 use highwater_cdc::settings::ChangeHandling;
 use highwater_cdc::source::{CapturedTables as _, Ending, NoRow, Outcome};
 use highwater_connector::remedy::{Action, DISCARDS};
-use highwater_connector::{ConnectorError, ErrorKind};
+use highwater_connector::{ConnectorError, ErrorKind, advice};
 
 use super::{Captured, Cursor, Job, Reach, Tracker, restart};
 use crate::binlog::event::Event;
@@ -69,8 +69,10 @@ impl StaleFinding {
 
     fn into_error(self) -> ConnectorError {
         let command = Action::set("table.change.handling.mode", "snapshot");
-        let mut remedy = format!("to read such tables again, {DISCARDS}: {command}");
-        remedy.extend(self.prevention.map(|step| format!("; to prevent this, {step}")));
+        let mut remedy = advice!("to read such tables again, {DISCARDS}: {command}");
+        if let Some(step) = self.prevention {
+            remedy += advice!("; to prevent this, {step}");
+        }
         ConnectorError::stop(self.code, ErrorKind::Data, self.what, remedy)
     }
 }

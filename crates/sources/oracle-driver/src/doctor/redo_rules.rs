@@ -1,8 +1,8 @@
 //! The `highwater doctor` checks that redo logs are kept long enough (DOC-9, DOC-10, DOC-20, DOC-23
 //! and DOC-24), and that the redo at the connector's stored position still exists.
 
-use highwater_connector::remedy::{Action, DISCARDS};
-use highwater_connector::{CONNECTOR_NAME, Finding, Severity};
+use highwater_connector::remedy::{Action, Advice, DISCARDS};
+use highwater_connector::{CONNECTOR_NAME, Finding, Severity, advice};
 use highwater_oracle::mining::inventory;
 use highwater_oracle::position::Lanes;
 use highwater_oracle::{Code, LogPlace, OracleError, Role};
@@ -48,9 +48,9 @@ fn check_position_retained(input: &RuleInput<'_>) -> Option<Finding> {
         "the stored position is at SCN {resume}, but the logs of thread {thread} are complete only from SCN \
          {first}"
     );
-    let remedy = format!(
-        "restore the logs with RMAN, or read all tables again, {DISCARDS}: highwater oracle \
-         resnapshot {CONNECTOR_NAME} --all --reason \"redo is gone\""
+    let remedy = advice!(
+        "restore the logs with RMAN, or read all tables again, {DISCARDS}: <command>highwater oracle \
+         resnapshot {CONNECTOR_NAME} --all --reason \"redo is gone\"</command>"
     );
     Some(stop(OracleError::new(Code::LogPurged, what, remedy)))
 }
@@ -122,7 +122,7 @@ fn dictionary(input: &RuleInput<'_>) -> Option<Finding> {
 }
 
 /// Returns the cause and remedy if no redo dictionary is usable.
-fn without_dictionary(input: &RuleInput<'_>) -> Option<(&'static str, String)> {
+fn without_dictionary(input: &RuleInput<'_>) -> Option<(&'static str, Advice)> {
     let database = input.facts.database.as_ref()?;
     let settings = input.settings;
     let unpurged_logs = || {
@@ -138,21 +138,21 @@ fn without_dictionary(input: &RuleInput<'_>) -> Option<(&'static str, String)> {
     match &settings.builds {
         _ if database.is_in_pdb => Some((
             "a dictionary in the redo logs cannot be read from inside a pluggable database",
-            "alter or drop tables only when the connector has caught up".to_owned(),
+            "alter or drop tables only when the connector has caught up".into(),
         )),
         Some(builds) if database.role != Role::Primary && builds.database == settings.database => {
             Some((
                 "dictionary builds are configured on a standby database, which is read-only",
-                Action::set("cdc.dictionary.database.url", "PRIMARY:1521/SERVICE").to_string(),
+                Advice::from(Action::set("cdc.dictionary.database.url", "PRIMARY:1521/SERVICE")),
             ))
         }
         None if has_no_dictionary => Some((
             "dictionary builds are disabled (the default), and the archived logs contain no dictionary",
-            Action::set("cdc.dictionary.build.interval.ms", "86400000").to_string(),
+            Advice::from(Action::set("cdc.dictionary.build.interval.ms", "86400000")),
         )),
         Some(_) if has_no_dictionary => Some((
             "the archived logs do not contain a dictionary yet",
-            "EXEC DBMS_LOGMNR_D.BUILD(OPTIONS => DBMS_LOGMNR_D.STORE_IN_REDO_LOGS);".to_owned(),
+            Advice::sql("EXEC DBMS_LOGMNR_D.BUILD(OPTIONS => DBMS_LOGMNR_D.STORE_IN_REDO_LOGS);"),
         )),
         _ => None,
     }

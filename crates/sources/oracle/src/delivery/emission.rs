@@ -8,18 +8,16 @@ use bytes::Bytes;
 use highwater_cdc::debezium::side;
 use highwater_cdc::{Op, Origin};
 use highwater_connector::remedy::RESTART_CONNECTOR;
-use highwater_connector::{Position, RecordKind, SchemaAndValue, SourceRecord, Value};
+use highwater_connector::{Position, RecordKind, SchemaAndValue, SourceRecord, Value, advice};
 
-use super::error;
-use super::event;
 use super::headers::TransactionHeaders;
 use super::image::Statement;
 use super::internal::dead_letter::{DeadLetter, has_excluded};
 use super::internal::ops::OpsEvent;
 use super::output::{Delivery, OnDecodeError};
-use super::position_text;
 use super::source::{Source, Transaction};
 use super::split::Split;
+use super::{error, event, position_text};
 use crate::schema::Layouts;
 use crate::{Change, Code, Committed, OracleError, TableName, Verb};
 
@@ -162,7 +160,7 @@ impl Emission {
                  number differs: {} were read before the mismatch was detected",
                 commit.scn, self.index
             ),
-            format!("{RESTART_CONNECTOR} to read the transaction's redo again"),
+            advice!("{RESTART_CONNECTOR} to read the transaction's redo again"),
         )
     }
 }

@@ -1,6 +1,7 @@
 //! Errors for rows that cannot be delivered. They name the table and column, but never a value.
 
 use highwater_cdc::ValueError;
+use highwater_connector::advice;
 use highwater_connector::remedy::DISCARDS;
 
 use super::shape::Shape;
@@ -91,7 +92,7 @@ pub(crate) fn half_a_key(shape: &Shape) -> OracleError {
             "the redo for a row of {} does not contain the old values of all key columns",
             shape.table
         ),
-        format!(
+        advice!(
             "{}. The redo that is already written stays incomplete. With per-table topics, set \
              cdc.on.decode.error=dlq and request a snapshot of the table. On a trail, replace its \
              changes with a snapshot of that table, {DISCARDS}: {}",

@@ -2,6 +2,7 @@
 
 use highwater_cdc::filter::work_table_notice;
 use highwater_cdc::source::{CodedWarning, warning_code};
+use highwater_connector::advice;
 
 use super::Engine;
 use super::output::RecordOutput;
@@ -25,10 +26,10 @@ impl<O: RecordOutput> Engine<O> {
             Err(error) => return tracing::warn!("cannot check the database's logging: {error}"),
         };
         let warnings = found.iter().map(|finding| {
-            let remedy = finding.remedy.replace('\n', " ");
+            let remedy = finding.remedy.map(|text| text.replace('\n', " "));
             CodedWarning::of_finding(
                 finding,
-                format!("{}: {}; {remedy}", finding.what, finding.reason),
+                advice!("{}: {}; {remedy}", finding.what, finding.reason),
             )
         });
         self.warnings.put_all(HAZARD, warnings);

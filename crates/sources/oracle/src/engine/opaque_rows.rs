@@ -8,6 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
 
+use highwater_connector::advice;
+
 use super::lob_reselect::{Reselected, Reselector, at_row_id};
 use super::migration::PLACEHOLDER;
 use super::output::RecordOutput;
@@ -212,7 +214,7 @@ fn not_readable(table: &TableName, commit: Scn) -> OracleError {
             "LogMiner shows no values of {table}, because it has a BOOLEAN column, and a changed \
              row cannot be read by its ROWID as of SCN {commit}"
         ),
-        format!(
+        advice!(
             "exclude {table} with cdc.tables.exclude. On a trail, you can replace such changes with \
              a snapshot of the table, {}: {}",
             highwater_connector::remedy::DISCARDS,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_cdc::snapshot::{Progress, Retry, SnapshotEngine};
+use highwater_connector::advice;
 use highwater_connector::remedy::RESTART_TASK;
 
 use super::output::RecordOutput;
@@ -143,7 +144,7 @@ impl<O: RecordOutput> Engine<O> {
                 Ok(())
             }
             (Retry::Exhausted(rows), Unknown) if self.schema.has_override(table) => {
-                let remedy = format!(
+                let remedy = advice!(
                     "correct the snapshot condition of {table} in cdc.snapshot.select.override or snapshot.select.statement.overrides"
                 );
                 Err(OracleError { remedy, ..retries_exhausted(table, rows, error) }.into())
@@ -153,7 +154,7 @@ impl<O: RecordOutput> Engine<O> {
                 if self.stale.contains(table) && self.snapshots.progress().is_scoped() =>
             {
                 let OracleError { what, remedy, .. } = retries_exhausted(table, rows, error);
-                self.warnings.warn(DEFECT, NOT_CAPTURED, table, format!("{what}; {remedy}"));
+                self.warnings.warn(DEFECT, NOT_CAPTURED, table, advice!("{what}; {remedy}"));
                 self.skip_table(table, &what, None);
                 Ok(())
             }
@@ -203,7 +204,7 @@ fn retries_exhausted(table: &TableName, rows: usize, error: &SessionError) -> Or
         ErrorClass::SnapshotTooOld => OracleError::new(
             Code::SnapshotTooOld,
             format!("undo expired before {rows} rows could be read: {error}"),
-            format!(
+            advice!(
                 "raise UNDO_RETENTION, then {RESTART_TASK}; the snapshot resumes where it stopped"
             ),
         ),

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
+use highwater_connector::advice;
+
 use super::output::RecordOutput;
 use super::queries::Queries;
 use super::state::Defect;
@@ -108,7 +110,7 @@ impl<O: RecordOutput> Engine<O> {
         }
 
         let what = format!("cannot capture {table}: {}", defect.what);
-        let remedy = format!(
+        let remedy = advice!(
             "{}, or exclude the table with cdc.tables.exclude; highwater oracle check lists all such tables",
             defect.remedy
         );

@@ -1,5 +1,6 @@
 //! Errors that prevent mining.
 
+use highwater_connector::advice;
 use highwater_connector::remedy::TASK_RETRIES;
 use thiserror::Error;
 
@@ -45,7 +46,7 @@ impl From<MiningError> for OracleError {
             MiningError::Session(error) => Self::new(
                 Code::TransientDatabase,
                 format!("cannot query the database: {error}"),
-                format!(
+                advice!(
                     "check that the database and its listener are running and reachable; {TASK_RETRIES}"
                 ),
             ),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use highwater_connector::advice;
 use highwater_connector::remedy::RESTART_CONNECTOR;
 
 use crate::session::{OpenTransaction, Session};
@@ -112,13 +113,13 @@ fn redo_unavailable(
                 "transaction {} has been open since SCN {from}, and the redo from that SCN",
                 open.key
             ),
-            format!(
+            advice!(
                 "restore the logs or wait for that transaction to end, then {RESTART_CONNECTOR}"
             ),
         ),
         None => (
             format!("the redo from the start SCN {from}"),
-            format!(
+            advice!(
                 "restore the logs and {RESTART_CONNECTOR}, or start over with cdc.start.scn=0 and \
                  cdc.snapshot.mode=initial"
             ),

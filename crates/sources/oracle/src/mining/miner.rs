@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::{ControlFlow, RangeInclusive};
 use std::time::Instant;
 
+use highwater_connector::advice;
 use highwater_connector::remedy::RESTART_TASK;
 
 use crate::model::row::{ObjectId, Operation, RedoRow};
@@ -672,7 +673,7 @@ impl Miner {
         Err(OracleError::new(
             Code::MiningStepRetry,
             format!("the mining step at SCN {scn} failed {} times in a row: {reason}", self.retries),
-            format!("check whether the archiver is stuck and whether online logs are overwritten before they are \
+            advice!("check whether the archiver is stuck and whether online logs are overwritten before they are \
              archived; then {RESTART_TASK}"),
         )
         .into())

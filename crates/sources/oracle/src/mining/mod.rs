@@ -34,10 +34,10 @@ mod tests;
 pub(crate) mod transaction_scan;
 
 pub use failure::MiningError;
-pub use miner::{Miner, MiningFrom, OpenKeys};
+pub(crate) use miner::{Miner, MiningFrom};
 pub use settings::{CaptureMode, MiningMode, MiningSettings};
 pub use stage::row::StagedRow;
 pub use start_floor::StartFloor;
 pub use step::{StagedStep, Step, StepEnd};
 
-pub use logs::{inventory, plan, safe_end, survey, topology, window};
+pub use logs::{inventory, plan, survey, topology, window};

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use highwater_connector::advice;
 use highwater_connector::remedy::{RESTART_CONNECTOR, RESTART_TASK};
 
 use crate::error::start_over;
@@ -117,7 +118,7 @@ pub fn stop(error: &SessionError) -> OracleError {
         ErrorClass::LogPurged => OracleError::new(
             Code::LogPurged,
             format!("cannot read a redo log that is listed in the catalog: {message}"),
-            format!("restore the log and {RESTART_CONNECTOR}; or {}", start_over()),
+            advice!("restore the log and {RESTART_CONNECTOR}; or {}", start_over()),
         ),
         ErrorClass::Privilege => OracleError::new(
             Code::Privilege,
@@ -133,7 +134,7 @@ pub fn stop(error: &SessionError) -> OracleError {
         ErrorClass::Transient => OracleError::new(
             Code::TransientDatabase,
             format!("the database is unreachable: {message}"),
-            format!(
+            advice!(
                 "check that the database and its listener are running and reachable, then {RESTART_TASK}"
             ),
         ),

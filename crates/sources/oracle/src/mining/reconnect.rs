@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use highwater_connector::advice;
 use highwater_connector::remedy::RESTART_TASK;
 use highwater_net::Jitter;
 
@@ -56,7 +57,7 @@ impl Backoff {
                 self.delays.attempts(),
                 error.message
             ),
-            format!(
+            advice!(
                 "check that the database and its listener are running and reachable, then {RESTART_TASK}"
             ),
         )

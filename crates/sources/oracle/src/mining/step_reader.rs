@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use highwater_connector::remedy::{DISCARDS, OffsetEdit, RESTART_CONNECTOR};
+use highwater_connector::advice;
+use highwater_connector::remedy::{Advice, DISCARDS, OffsetEdit, RESTART_CONNECTOR};
 
 use crate::model::row::{ObjectId, Operation, RedoRow};
 use crate::session::{Dictionary, OpenTransaction, RedoLog};
@@ -364,11 +365,10 @@ pub(super) fn check(row: &RedoRow, only_thread: Option<RedoThread>) -> Result<()
         let info = row.info.as_deref().unwrap_or("no reason given");
         return Err(damaged(
             format!("redo of thread {} is missing at SCN {}: {info}", at.thread, at.scn),
-            &format!(
+            advice!(
                 "restore the logs around that SCN and {RESTART_CONNECTOR}; or skip the missing \
-                 redo, and then request a snapshot of all tables, {DISCARDS}: {skip}",
-                skip =
-                    OffsetEdit::resume_at_scn(at.scn.next()).allow_skip().because("missing redo")
+                 redo, and then request a snapshot of all tables, {DISCARDS}: {}",
+                OffsetEdit::resume_at_scn(at.scn.next()).allow_skip().because("missing redo")
             ),
         ));
     }
@@ -396,6 +396,6 @@ pub(super) fn check(row: &RedoRow, only_thread: Option<RedoThread>) -> Result<()
     }
 }
 
-fn damaged(what: String, remedy: &str) -> OracleError {
+fn damaged(what: String, remedy: impl Into<Advice>) -> OracleError {
     OracleError::new(Code::Corruption, what, remedy)
 }

@@ -7,6 +7,7 @@ mod resnapshot;
 mod signal;
 mod snapshot;
 
+use highwater_connector::remedy::Advice;
 use highwater_connector::{ConnectorError, ErrorKind, OperatorAction, Outcome};
 use serde::de::DeserializeOwned;
 
@@ -51,12 +52,12 @@ fn parse_arguments<T: DeserializeOwned>(action: &OperatorAction) -> Result<T, Co
 }
 
 /// Returns the error for an action with invalid arguments.
-fn invalid(what: impl Into<String>, remedy: impl Into<String>) -> ConnectorError {
+fn invalid(what: impl Into<String>, remedy: impl Into<Advice>) -> ConnectorError {
     ConnectorError::stop("REQUEST_INVALID", ErrorKind::Configuration, what, remedy)
 }
 
 /// Returns the error for a rejected offset move.
-fn refused(what: impl Into<String>, remedy: impl Into<String>) -> ConnectorError {
+fn refused(what: impl Into<String>, remedy: impl Into<Advice>) -> ConnectorError {
     ConnectorError::stop("OFFSET_CHANGE_REFUSED", ErrorKind::Position, what, remedy)
 }
 

@@ -4,10 +4,10 @@
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use highwater_connector::remedy::Action;
+use highwater_connector::remedy::{Action, Advice};
 use highwater_connector::{
     ActionWrite, CONNECTOR_NAME, ConnectorError, ErrorKind, OffsetChange, OffsetDecision, Outcome,
-    SourceOffset,
+    SourceOffset, advice,
 };
 use serde::Deserialize;
 use serde_json::json;
@@ -84,8 +84,7 @@ impl OffsetMove {
         let Some(named) = &self.forget_released else { return Ok(released.clone()) };
         let key = |name: &String| {
             name.parse().ok().filter(|key| released.contains(*key)).ok_or_else(|| {
-                let remedy = format!(
-                    "list the released transactions: highwater oracle transactions {CONNECTOR_NAME}"
+                let remedy = advice!( "list the released transactions: <command>highwater oracle transactions {CONNECTOR_NAME}</command>"
                 );
                 invalid(format!("{name} is not a released transaction"), remedy)
             })
@@ -151,7 +150,7 @@ impl OffsetMove {
 }
 
 pub(super) fn no_offset() -> ConnectorError {
-    let remedy = Action::set("cdc.start.scn", "SCN").to_string();
+    let remedy = Advice::from(Action::set("cdc.start.scn", "SCN"));
     ConnectorError::stop(
         "NO_OFFSET",
         ErrorKind::Position,

@@ -2,7 +2,7 @@
 //! event.
 
 use highwater_connector::remedy::{Action, DISCARDS};
-use highwater_connector::{ActionWrite, ConnectorError, Generation, Outcome, SourceOffset};
+use highwater_connector::{ActionWrite, ConnectorError, Generation, Outcome, SourceOffset, advice};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
@@ -31,11 +31,10 @@ pub(super) fn check_signals_are_read(
         )),
         (_, None) => Err(invalid(
             "the connector has not stored an offset yet, and signals sent before its first start are ignored",
-            format!(
+            advice!(
                 "retry when the connector is running; if it cannot start at cdc.start.scn, start \
-                 over: {patch}",
-                patch =
-                    Action::set_all(&[("cdc.start.scn", "0"), ("cdc.snapshot.mode", "initial")])
+                 over: {}",
+                Action::set_all(&[("cdc.start.scn", "0"), ("cdc.snapshot.mode", "initial")])
             ),
         )),
         _ => Ok(()),

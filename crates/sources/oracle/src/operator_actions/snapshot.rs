@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use highwater_cdc::snapshot::check_condition;
-use highwater_connector::remedy::Action;
+use highwater_connector::remedy::{Action, Advice};
 use highwater_connector::{ConnectorError, Generation, Outcome};
 use serde::Deserialize;
 use serde_json::json;
@@ -33,7 +33,7 @@ impl SnapshotAction {
         settings: &Settings,
     ) -> Result<Outcome, ConnectorError> {
         if self.tables.is_empty() {
-            let remedy = Action::snapshot("TABLE").to_string();
+            let remedy = Advice::from(Action::snapshot("TABLE"));
             return Err(invalid("the request does not specify any tables", remedy));
         }
 

@@ -3,6 +3,7 @@
 
 use std::str::FromStr;
 
+use highwater_connector::advice;
 use serde_json::{Map, Value};
 
 use crate::error::start_over;
@@ -114,7 +115,7 @@ pub(super) fn damaged(what: String) -> OracleError {
     OracleError::new(
         Code::Corruption,
         what,
-        format!(
+        advice!(
             "correct the offset with highwater offsets set, or run the release that wrote it; or {}",
             start_over()
         ),

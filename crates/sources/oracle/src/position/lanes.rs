@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use highwater_connector::advice;
 use highwater_connector::remedy::RESTART_CONNECTOR;
 
 use super::ResumePoint;
@@ -229,7 +230,7 @@ fn other_threads(stored: RedoThread, threads: &BTreeSet<RedoThread>) -> OracleEr
             "the stored position covers {of}, but redo threads {} are enabled",
             captured.join(", ")
         ),
-        format!(
+        advice!(
             "disable the redo threads that are not in use, and {RESTART_CONNECTOR}; or {}",
             start_over()
         ),

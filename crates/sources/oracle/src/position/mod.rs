@@ -32,6 +32,8 @@ mod replay_tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use highwater_connector::advice;
+
 use crate::error::start_over;
 use crate::mining::StartFloor;
 use crate::{Code, Cursor, Identity, Marks, OracleError, RedoThread};
@@ -122,7 +124,7 @@ impl Position {
                  {} with RESETLOGS_CHANGE# {}",
                 stored.dbid, stored.resetlogs, database.dbid, database.resetlogs
             ),
-            format!("connect to the original database; or {}", start_over()),
+            advice!("connect to the original database; or {}", start_over()),
         ))
     }
 }

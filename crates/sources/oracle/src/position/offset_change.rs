@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use highwater_connector::remedy::Advice;
 use highwater_connector::{OffsetChange, OffsetDecision, SourceOffset, nearest};
 
 use super::offset::FIELDS;
@@ -9,7 +10,7 @@ use super::{Available, Lane, Position, ResumePoint, journaled};
 use crate::RedoThread;
 
 /// A rejection's description and remedy.
-type Refusal = (String, String);
+type Refusal = (String, Advice);
 
 /// Validates an operator's edit of the offset against the available redo, and returns the offset to
 /// store or a rejection. An edit of the top-level fields applies to every redo thread.
@@ -43,8 +44,8 @@ fn validate_edit(
     // An unreadable stored offset must not prevent its replacement.
     let current = change.current.as_ref().and_then(|offset| Position::read(offset).ok());
     let edited = &with_journal(&without_stale_address(edited, change), current.as_ref());
-    let mut wanted = Position::read(edited)
-        .map_err(|error| (error.what, "correct the edited offset".to_owned()))?;
+    let mut wanted =
+        Position::read(edited).map_err(|error| (error.what, "correct the edited offset".into()))?;
 
     check_same_database(&wanted, current.as_ref(), available)?;
     check_scn_reached(&wanted, available)?;
@@ -144,7 +145,7 @@ fn with_journal(edited: &SourceOffset, current: Option<&Position>) -> SourceOffs
     edited
 }
 
-fn refuse<T>(what: impl Into<String>, remedy: impl Into<String>) -> Result<T, Refusal> {
+fn refuse<T>(what: impl Into<String>, remedy: impl Into<Advice>) -> Result<T, Refusal> {
     Err((what.into(), remedy.into()))
 }
 
@@ -171,7 +172,7 @@ fn check_same_database(
             keep,
         );
     }
-    wanted.check_identity(available.identity).map_err(|error| (error.what, keep.to_owned()))
+    wanted.check_identity(available.identity).map_err(|error| (error.what, keep.into()))
 }
 
 /// Rejects an edit that removes the `threads` field. Unless `allow_skip` is set, also rejects one

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use highwater_connector::advice;
 use highwater_connector::remedy::{OffsetEdit, RESTART_CONNECTOR};
 
 use super::resume::{read_to, resume};
@@ -106,12 +107,10 @@ impl Progress {
                 "transaction {key} committed after it was discarded as orphaned or too old, so its earlier \
                  changes are missing"
             ),
-            format!(
+            advice!(
                 "read the transaction again, with SCN set to first_scn of the event that reported \
-                 its release: {rewind}",
-                rewind = OffsetEdit::resume_at_scn("SCN")
-                    .forget(key)
-                    .because(format!("read {key} again"))
+                 its release: {}",
+                OffsetEdit::resume_at_scn("SCN").forget(key).because(format!("read {key} again"))
             ),
         ))
     }
@@ -251,7 +250,7 @@ impl Progress {
                     "redo thread {thread} wrote a COMMIT, but only redo threads {} are captured",
                     captured.join(", ")
                 ),
-                format!("enable only the intended redo threads, then {RESTART_CONNECTOR}; multiple threads require \
+                advice!("enable only the intended redo threads, then {RESTART_CONNECTOR}; multiple threads require \
                  cdc.rac.enabled=true"),
             )
         })

@@ -2,6 +2,7 @@
 
 use std::cmp::Ordering;
 
+use highwater_connector::advice;
 use highwater_connector::remedy::OffsetEdit;
 
 use super::{Acknowledged, CommitPoint, Lane, ResumePoint};
@@ -136,11 +137,11 @@ fn check_floor(commit: &CommitPoint, resumed: ResumePoint) -> Result<(), OracleE
              SCN {}{from}, and was not acknowledged; some of its changes may not have been read",
             at.scn, at.thread, resumed.scn
         ),
-        format!(
+        advice!(
             "move the position to the transaction's first change or earlier, with SCN at most {}: \
-             {rewind}; acknowledged changes are not delivered again",
+             {}; acknowledged changes are not delivered again",
             at.scn,
-            rewind = OffsetEdit::resume_at_scn("SCN").because(format!("read {key} again"))
+            OffsetEdit::resume_at_scn("SCN").because(format!("read {key} again"))
         ),
     ))
 }

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
+use highwater_connector::advice;
 use highwater_connector::remedy::Action;
 
 use super::{Acknowledged, Available, CommitMark, CommitPoint, Lane, Position, ResumePoint};
@@ -236,11 +237,11 @@ fn incomplete(cause: &str) -> OracleError {
         format!(
             "the offset may rely on the previous connector's journal, which Highwater cannot read: {cause}"
         ),
-        format!(
+        advice!(
             "list the old journal with `oracle-cdc-admin journal inspect`. If it has \
              transactions, restore their redo and move the position to the first SCN of the \
-             oldest. Then turn this check off: {patch}",
-            patch = Action::set(CHECK_KEY, "false")
+             oldest. Then turn this check off: {}",
+            Action::set(CHECK_KEY, "false")
         ),
     )
 }

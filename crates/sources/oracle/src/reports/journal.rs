@@ -107,7 +107,7 @@ fn transaction(it: &Returning) -> Value {
 
 /// Formats an error as part of a report.
 pub(super) fn error(error: &OracleError) -> Value {
-    json!({ "code": error.code.text(), "what": error.what, "do": error.remedy })
+    error.remedy.set_in(json!({ "code": error.code.text(), "what": error.what }))
 }
 
 /// Passes each record of the topic to `take`, until `take` reports corruption.

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use highwater_connector::advice;
+
 use super::column_edit::ColumnEdit;
 use super::identity::{Identity, Predecessor};
 use super::key::Key;
@@ -238,7 +240,7 @@ fn mismatch(table: &TableName, number: u32, scn: Scn) -> OracleError {
             "schema version {number} of {table}, in effect at SCN {scn}, has different columns than the data \
              dictionary, and the last DDL on the table is older than that SCN, so a DDL statement was missed"
         ),
-        format!(
+        advice!(
             "move the position back to before the DDL: {}; if that redo is no longer available, set \
              resume_scn to {scn} to use the data dictionary's schema from that SCN, and reload the table",
             move_position("SCN")

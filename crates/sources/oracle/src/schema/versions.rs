@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use highwater_connector::advice;
 use highwater_connector::remedy::{Action, OffsetEdit};
 
 use super::identity::Identity;
@@ -390,7 +391,7 @@ fn not_stored(table: &TableName, number: u32) -> OracleError {
     OracleError::new(
         Code::SchemaMismatch,
         format!("a change to {table} uses schema version {number}, which is not stored"),
-        format!(
+        advice!(
             "move the position back to before that change to read its redo again: {}",
             move_position("SCN")
         ),

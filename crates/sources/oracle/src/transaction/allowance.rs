@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt as _;
 
+use highwater_connector::advice;
 use highwater_connector::remedy::RESTART_TASK;
 
 use super::buffer::BufferSettings;
@@ -86,7 +87,7 @@ impl ScratchFile {
                 format!(
                     "ordering a transaction's keys would use {needed} of {limit} bytes of spill storage"
                 ),
-                format!("raise cdc.buffer.spill.max.bytes, then {RESTART_TASK}"),
+                advice!("raise cdc.buffer.spill.max.bytes, then {RESTART_TASK}"),
             ));
         }
 

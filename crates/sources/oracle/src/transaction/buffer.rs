@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::path::PathBuf;
 use std::time::Instant;
 
+use highwater_connector::advice;
 use highwater_connector::remedy::RESTART_TASK;
 
 use super::allowance::Allowance;
@@ -388,7 +389,7 @@ fn exhausted(error: &SpillError, largest: &[EntrySummary]) -> OracleError {
         format!(
             "spill storage for open transactions {what}: {error}; largest transactions: {largest}"
         ),
-        format!("end the listed transactions, or {setting}, then {RESTART_TASK}"),
+        advice!("end the listed transactions, or {setting}, then {RESTART_TASK}"),
     )
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use highwater_cdc::source::{CodedWarning, warning_code};
 use highwater_cdc::task::Signals;
 use highwater_connector::remedy::{DISCARDS, OffsetEdit};
-use highwater_connector::{ConnectorError, Fact, Retry, SourceItem, StaleTable, TaskStore};
+use highwater_connector::{ConnectorError, Fact, Retry, SourceItem, StaleTable, TaskStore, advice};
 use tokio::time::{Instant, timeout};
 
 use super::event_builder::EventBuilder;
@@ -554,10 +554,10 @@ impl Stream {
 
         let Some(commit) = self.engine.open_commit() else { return error };
         error.what = format!("{}; the value is in {}", error.what, self.engine.possible_tables());
-        error.remedy = format!(
-            "fix the value in its table, then skip the transaction: {steps}; then read the tables \
+        error.remedy = advice!(
+            "fix the value in its table, then skip the transaction: {}; then read the tables \
              that it changed again, {DISCARDS}: highwater snapshot",
-            steps = OffsetEdit::default()
+            OffsetEdit::default()
                 .set("lsn", Lsn(commit.0 + 1))
                 .remove("commit_lsn")
                 .remove("event_index")

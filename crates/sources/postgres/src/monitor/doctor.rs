@@ -1,7 +1,9 @@
 //! The database checks of `highwater doctor`. They change nothing and use no WAL sender.
 
 use highwater_connector::remedy::RESUME;
-use highwater_connector::{ConnectorError, Finding, Hold, SOURCE_BUSY, Severity, SourceOffset};
+use highwater_connector::{
+    ConnectorError, Finding, Hold, SOURCE_BUSY, Severity, SourceOffset, advice,
+};
 use highwater_database::{Engine, Service, TakesEffect, tls_fallback_warning};
 
 use crate::catalog::Catalog;
@@ -165,7 +167,7 @@ fn senders_finding(usage: &WalSenders, slot: Option<&Slot>) -> Option<Finding> {
 /// Replaces a remedy's `ALTER SYSTEM`, which a managed service refuses.
 fn adapt_to_service(finding: &mut Finding, service: Service, usage: &WalSenders) {
     const LIMIT: &str = "max_slot_wal_keep_size";
-    finding.remedy = match &*finding.code {
+    let remedy = match &*finding.code {
         code::SLOT_AT_RISK => {
             let steps = service.set(Engine::Postgres, LIMIT, "-1", TakesEffect::AtOnce);
             format!("check that the pipeline is running; and {steps}")
@@ -180,6 +182,7 @@ fn adapt_to_service(finding: &mut Finding, service: Service, usage: &WalSenders)
         }
         _ => return,
     };
+    finding.remedy = remedy.into();
     finding.sql = None;
 }
 
@@ -215,7 +218,7 @@ fn publication_finding(settings: &Settings, statement: &str) -> Finding {
         code::PUBLICATION_DRIFT,
         format!("publication {} is missing captured tables: {statement}", settings.publication),
         "changes to these tables are not captured until Highwater runs this statement at its next check",
-        format!("{RESUME}, unless the pipeline is already running"),
+        advice!("{RESUME}, unless the pipeline is already running"),
     )
 }
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use highwater_cdc::source::{CodedWarning, Warnings, warning_code};
 use highwater_cdc::{HandledEvent, RecentEvents};
-use highwater_connector::{ConnectorError, Fact, Finding, Hold, Severity, TaskStore};
+use highwater_connector::{ConnectorError, Fact, Finding, Hold, Severity, TaskStore, advice};
 use highwater_database::{Address, SessionKeeper, tls_fallback_warning};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -80,7 +80,7 @@ impl MonitorState {
         for finding in findings {
             let warning = warning_of(&finding);
             if !self.warnings.contains(&warning) {
-                tracing::warn!(code = %finding.code, remedy = finding.remedy, "{}", finding.what);
+                tracing::warn!(code = %finding.code, remedy = finding.remedy.as_str(), "{}", finding.what);
             }
             warnings.push(warning);
         }
@@ -89,7 +89,7 @@ impl MonitorState {
 }
 
 fn warning_of(finding: &Finding) -> CodedWarning {
-    let text = format!("{}: {}. Do: {}", finding.code, finding.what, finding.remedy);
+    let text = advice!("{}: {}. Do: {}", finding.code, finding.what, finding.remedy);
     CodedWarning::of_finding(finding, text)
 }
 

@@ -3,8 +3,8 @@
 
 use std::collections::{HashMap, HashSet};
 
-use highwater_connector::ConnectorError;
 use highwater_connector::remedy::RESTART;
+use highwater_connector::{ConnectorError, advice};
 
 use crate::catalog::server::QueryPoint;
 use crate::catalog::{Catalog, ownership};
@@ -41,7 +41,7 @@ pub(crate) async fn publish(
                     PublicationPlan::CreateForAll => "a superuser",
                     _ => "the owner of the publication and its tables",
                 };
-                error.remedy = format!("as {role}: {statement}; then {RESTART}");
+                error.remedy = advice!("as {role}: <sql>{statement}</sql>; then {RESTART}");
             }
             error
         })?;

@@ -125,9 +125,9 @@ impl Delivery {
     /// Adds a sentence about a table change to the recent events or to the warnings.
     pub(crate) fn note(&mut self, notice: Notice) {
         match notice {
-            Notice::Handled(text) => self.warnings.note(text),
+            Notice::Handled(text) => self.warnings.note(text.as_str()),
             Notice::Warning(text) => {
-                self.notices.retain(|earlier| earlier.text != text);
+                self.notices.retain(|earlier| text != earlier.text);
                 let code = warning_code::NEEDS_REVIEW;
                 self.notices.push_back(CodedWarning::occurrence(code, "tables", text));
             }

@@ -23,7 +23,7 @@ use highwater_cdc::{Change, FieldWriter, Op, Origin, SourceFields};
 use highwater_connector::remedy::Action;
 use highwater_connector::text::row_data;
 use highwater_connector::{
-    ConnectorError, ErrorKind, Generation, Position, SourceRecord, TableDescription, Type,
+    ConnectorError, ErrorKind, Generation, Position, SourceRecord, TableDescription, Type, advice,
     schema_topic,
 };
 
@@ -257,17 +257,17 @@ impl Output {
         let topic = table.schema.topic();
         let table = &table.name;
         let skip = |code| {
-            format!(
-                "{}; or, to skip such rows: {patch}",
+            advice!(
+                "{}; or, to skip such rows: {}",
                 id.remedy(code),
-                patch = Action::set("errors.tolerance", "all")
+                Action::set("errors.tolerance", "all")
             )
         };
 
         let RowError::TooLarge(size, _) = failure else {
             let what =
                 format!("a row of {table} with key {key} at {lsn} cannot be delivered: {failure}");
-            let remedy = format!(
+            let remedy = advice!(
                 "{}; then fix the row in the table. Or stop capturing the table",
                 skip(code::VALUE)
             );
@@ -283,7 +283,7 @@ impl Output {
                  {RECORD_LIMIT} is {limit}, and max.message.bytes of topic {topic} is at least that if the worker \
                  created the topic"
             ),
-            format!("{}; or, {}", raise_record_limit(topic, *size), skip(code::TOO_LARGE)),
+            advice!("{}; or, {}", raise_record_limit(topic, *size), skip(code::TOO_LARGE)),
         )
     }
 }

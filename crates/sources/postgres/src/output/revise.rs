@@ -300,7 +300,11 @@ impl Delivery {
         let settings = &self.output.settings;
         let has_only_copies = settings.follows_ids && !settings.needs_events;
         let is_handled = has_only_copies && self.tracker.offset.has_lost_changes();
-        self.note(if is_handled { Notice::Handled(what) } else { Notice::Warning(what) });
+        self.note(if is_handled {
+            Notice::Handled(what.into())
+        } else {
+            Notice::Warning(what.into())
+        });
         Ok(())
     }
 

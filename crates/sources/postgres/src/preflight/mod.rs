@@ -21,8 +21,8 @@ pub(crate) mod timeline;
 pub(crate) mod unpublished;
 pub(crate) mod withdrawal;
 
-use highwater_connector::remedy::{Action, RESTART};
-use highwater_connector::{ConnectorError, ErrorKind, Finding, Severity};
+use highwater_connector::remedy::{Action, Advice, RESTART};
+use highwater_connector::{ConnectorError, ErrorKind, Finding, Severity, advice};
 use highwater_database::{Engine, Service, TakesEffect};
 
 use crate::error::{begin_again, code};
@@ -150,7 +150,7 @@ fn check_role_in_cluster(settings: &Settings, capacity: &Capacity) -> Result<(),
                 "slot.failover requires PostgreSQL 17 or later; the server runs version {}",
                 capacity.version / 10_000
             ),
-            Action::set("slot.failover", "false").to_string(),
+            Advice::from(Action::set("slot.failover", "false")),
         ));
     }
     Ok(())
@@ -343,7 +343,7 @@ fn check_matches(settings: &Settings, inventory: &Inventory) -> Result<(), Conne
 }
 
 /// Returns the error for a publication that an administrator must create before the first start.
-fn publication_needed(what: String, remedy: String) -> ConnectorError {
+fn publication_needed(what: String, remedy: impl Into<Advice>) -> ConnectorError {
     ConnectorError { kind: ErrorKind::Configuration, ..refusal(code::PUBLICATION, what, remedy) }
 }
 
@@ -372,13 +372,13 @@ pub(crate) fn check_publication(
     let publication =
         inventory.publication.as_ref().ok_or_else(|| publication_gone(settings, "dropped"))?;
     let name = quoted(&settings.publication);
-    let restart_step = if is_first { String::new() } else { then_restart() };
+    let restart_step = if is_first { Advice::default() } else { then_restart() };
     let omitted = omitted_operations(publication, settings.skipped);
     if !omitted.is_empty() {
         let sql =
             format!("ALTER PUBLICATION {name} SET (publish = 'insert, update, delete, truncate')");
         let what = format!("publication {name} does not publish {}", omitted.join(", "));
-        return Err(refusal(code::PUBLISH, what, format!("{sql}{restart_step}")).fixed_by([sql]));
+        return Err(refusal(code::PUBLISH, what, advice!("{sql}{restart_step}")).fixed_by([sql]));
     }
 
     let has_filter = |table: &&Table| table.published.as_ref().is_some_and(|it| it.has_row_filter);
@@ -471,14 +471,14 @@ fn sql_list(tables: &[&TableName]) -> String {
     tables.iter().map(|table| table.sql()).collect::<Vec<_>>().join(", ")
 }
 
-fn then_restart() -> String {
-    format!("; then {RESTART}")
+fn then_restart() -> Advice {
+    advice!("; then {RESTART}")
 }
 
 fn refusal(
     code: &'static str,
     what: impl Into<String>,
-    remedy: impl Into<String>,
+    remedy: impl Into<Advice>,
 ) -> ConnectorError {
     ConnectorError::stop(code, ErrorKind::Source, what, remedy)
         .keeping("everything: nothing was changed in the source database")

@@ -2,7 +2,8 @@
 //!
 //! See rule P8 in `internals/invariants.md`.
 
-use highwater_connector::{OffsetChange, OffsetDecision, SourceOffset};
+use highwater_connector::remedy::Advice;
+use highwater_connector::{OffsetChange, OffsetDecision, SourceOffset, advice};
 
 use crate::error::begin_again;
 use crate::offset::debezium::{self, is_debezium_offset};
@@ -11,7 +12,7 @@ use crate::offset::{self, State, StoredOffset};
 use crate::preflight::start_decision::{Server, Slot, check_same_history, check_usable};
 
 /// The cause and the remedy of a rejected edit.
-type EditRejection = (String, String);
+type EditRejection = (String, Advice);
 
 /// Validates an operator's edit of the stored offset against the server and the replication slot.
 ///
@@ -38,9 +39,8 @@ fn validate_edit(
 ) -> Result<Option<StoredOffset>, EditRejection> {
     let Some(wanted) = &change.wanted else { return Ok(None) };
     check_known_fields(wanted, change.current.as_ref())?;
-    let wanted = StoredOffset::read(wanted).map_err(|error| {
-        (error.to_string(), "specify lsn=X/X, such as lsn=0/1A2B3C8".to_owned())
-    })?;
+    let wanted = StoredOffset::read(wanted)
+        .map_err(|error| (error.to_string(), "specify lsn=X/X, such as lsn=0/1A2B3C8".into()))?;
     // An unreadable stored offset must not prevent its replacement.
     let current = change.current.as_ref().and_then(|offset| StoredOffset::read(offset).ok());
     let slot = slot.ok_or_else(|| {
@@ -73,7 +73,7 @@ fn check_known_fields(
         if is_debezium_offset(wanted) { debezium::fields(wanted) } else { offset::FIELDS.to_vec() };
     match wanted.stray_field(&known, current) {
         None => Ok(()),
-        Some(stray) => Err((stray, "specify lsn=X/X, such as lsn=0/1A2B3C8".to_owned())),
+        Some(stray) => Err((stray, "specify lsn=X/X, such as lsn=0/1A2B3C8".into())),
     }
 }
 
@@ -86,7 +86,7 @@ fn offset_after_edit(
     mut wanted: StoredOffset,
     current: Option<&StoredOffset>,
 ) -> Result<StoredOffset, EditRejection> {
-    let reject = |what: &str| (what.to_owned(), "specify only lsn=X/X".to_owned());
+    let reject = |what: &str| (what.to_owned(), "specify only lsn=X/X".into());
     let unfinished = current
         .is_some_and(|current| matches!(current.state, State::Snapshot | State::SnapshotOnly));
     // The remedy for a lost state topic changes nothing else.
@@ -98,7 +98,7 @@ fn offset_after_edit(
     if unfinished {
         return Err((
             "the snapshot is not finished, so there is no position to move".to_owned(),
-            "wait for the snapshot to finish".to_owned(),
+            "wait for the snapshot to finish".into(),
         ));
     }
 
@@ -141,7 +141,7 @@ fn check_in_range(
     if lsn > server.wal_end {
         return Err((
             format!("{lsn} is after the end of the server's WAL at {}", server.wal_end),
-            format!("specify an lsn of at most {}", server.wal_end),
+            advice!("specify an lsn of at most {}", server.wal_end),
         ));
     }
 
@@ -153,7 +153,7 @@ fn check_in_range(
                  send earlier changes, although it retains WAL from {}",
                 slot.restart_lsn.unwrap_or_default()
             ),
-            format!("specify an lsn of at least {confirmed}, or {}", begin_again(Some(slot_name))),
+            advice!("specify an lsn of at least {confirmed}, or {}", begin_again(Some(slot_name))),
         )),
     }
 }
@@ -175,8 +175,7 @@ fn check_skip(
             lsn.0 - from.0
         ),
         "to skip them, pass --allow-skip (REST: ?allowSkip=true); the slot advances after the connector has \
-         started and stored its first offset"
-            .to_owned(),
+         started and stored its first offset".into(),
     ))
 }
 

@@ -1,7 +1,7 @@
 //! Reports the WAL that a replication slot retains on the server.
 
-use highwater_connector::remedy::{Action, RESUME};
-use highwater_connector::{Fact, Hold};
+use highwater_connector::remedy::{Action, Advice, RESUME};
+use highwater_connector::{Fact, Hold, advice};
 
 use crate::error::drop_statement;
 use crate::offset::lsn::Lsn;
@@ -99,15 +99,15 @@ impl WalRetention {
         format!("{place} retains {held} of WAL{from}, {limit}{since}")
     }
 
-    fn remedy(&self, place: SlotLocation<'_>) -> String {
+    fn remedy(&self, place: SlotLocation<'_>) -> Advice {
         if self.is_lost() {
             return crate::error::begin_again(Some(place.slot));
         }
-        format!(
+        advice!(
             "resume reading the slot: {RESUME}; or, if the slot is no longer needed, run \
-             {delete}, or in the database {}",
-            drop_statement(place.slot),
-            delete = Action::Delete { drops_slot: true }
+             {}, or in the database <sql>{}</sql>",
+            Action::Delete { drops_slot: true },
+            drop_statement(place.slot)
         )
     }
 

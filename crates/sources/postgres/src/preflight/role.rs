@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use highwater_connector::ConnectorError;
-use highwater_connector::remedy::AS_ADMINISTRATOR;
+use highwater_connector::remedy::{AS_ADMINISTRATOR, Advice};
+use highwater_connector::{ConnectorError, advice};
 use highwater_database::{Engine, Service};
 
 use super::plan::PublicationPlan;
@@ -111,7 +111,7 @@ pub(crate) fn add_owner_grants(
         (Some(grants), _) => {
             if restricted.is_empty() {
                 for problem in problems.iter_mut().filter(|it| it.code == code::ROW_SECURITY) {
-                    problem.remedy = format!("{AS_ADMINISTRATOR} {}", grants.join("; "));
+                    problem.remedy = advice!("{AS_ADMINISTRATOR} {}", grants.join("; "));
                     *problem = problem.clone().fixed_by(grants.clone());
                 }
             }
@@ -140,9 +140,14 @@ pub(crate) fn owner_grants(tables: &[&Table]) -> Vec<String> {
 }
 
 /// Puts the [`owner_grants`] before a remedy that only the owners of `tables` can follow.
-pub(super) fn after_owner_grants(tables: &[&Table], remedy: String) -> String {
+pub(super) fn after_owner_grants(tables: &[&Table], remedy: impl Into<Advice>) -> Advice {
+    let remedy = remedy.into();
     let grants = owner_grants(tables);
-    if grants.is_empty() { remedy } else { format!("{}; then {remedy}", grants.join("; ")) }
+    if grants.is_empty() {
+        remedy
+    } else {
+        advice!("<sql>{}</sql>; then {remedy}", grants.join("; "))
+    }
 }
 
 /// Returns the remedy for `tables` of which `user` cannot read all rows.
@@ -211,7 +216,7 @@ pub(crate) fn problems(
 }
 
 fn lacking(what: String, sql: Vec<String>) -> ConnectorError {
-    let remedy = format!("{AS_ADMINISTRATOR} {}", sql.join("; "));
+    let remedy = advice!("{AS_ADMINISTRATOR} {}", sql.join("; "));
     refusal(code::PRIVILEGE, what, remedy).fixed_by(sql)
 }
 

@@ -2,7 +2,7 @@
 //! only snapshots are affected.
 
 use highwater_connector::remedy::RESTART;
-use highwater_connector::{ConnectorError, ErrorKind};
+use highwater_connector::{ConnectorError, ErrorKind, advice};
 use highwater_database::Engine;
 
 use crate::error::code;
@@ -35,7 +35,7 @@ pub(crate) fn error(user: &str, tables: &[&TableName]) -> ConnectorError {
             "row-level security may hide rows of {} from user {user}, so a snapshot would be incomplete",
             list(tables.iter().copied())
         ),
-        format!(
+        advice!(
             "ALTER ROLE {} BYPASSRLS; then {RESTART}. Instead of BYPASSRLS, a policy USING (true) \
              works if no restrictive policy applies to the user",
             quoted(user)

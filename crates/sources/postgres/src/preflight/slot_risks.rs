@@ -1,7 +1,7 @@
 //! Warns if a failover or a short outage of the connector would lose the replication slot.
 
 use highwater_connector::remedy::Action;
-use highwater_connector::{Finding, Severity};
+use highwater_connector::{Finding, Severity, advice};
 use highwater_database::{Engine, Service, TakesEffect};
 
 use super::Capacity;
@@ -38,7 +38,7 @@ fn failover(capacity: &Capacity) -> Option<Finding> {
         return Some(Finding::new(Severity::Note, code::FAILOVER, what, reason, UPGRADE_REMEDY));
     }
 
-    let remedy = format!(
+    let remedy = advice!(
         "set sync_replication_slots = on on the standby, then {}",
         Action::set("slot.failover", "true")
     );

@@ -3,8 +3,8 @@
 //!
 //! See rule P3 in `internals/invariants.md`.
 
-use highwater_connector::remedy::{DISCARDS, OffsetEdit, RESTART};
-use highwater_connector::{ConnectorError, ErrorKind};
+use highwater_connector::remedy::{Advice, DISCARDS, OffsetEdit, RESTART};
+use highwater_connector::{ConnectorError, ErrorKind, advice};
 use highwater_database::standard_literal;
 
 use super::timeline::{TimelineAncestry, TimelineSwitch, timeline_ancestry};
@@ -242,10 +242,10 @@ pub(crate) fn slot_without_offset(name: &str, slot: &Slot) -> ConnectorError {
             "slot {name} exists at {} but no offset is stored, so the slot may belong to another client",
             lsn_text(slot.confirmed_flush)
         ),
-        format!(
+        advice!(
             "choose another slot.name; or set slot.adopt=stream to resume from that position, or \
-                 slot.adopt=resnapshot to drop the slot and start over, {DISCARDS}; or, if the slot is unused: SELECT \
-                 pg_drop_replication_slot({})",
+                 slot.adopt=resnapshot to drop the slot and start over, {DISCARDS}; or, if the slot is unused: <sql>SELECT \
+                 pg_drop_replication_slot({})</sql>",
             standard_literal(name)
         ),
     )
@@ -255,7 +255,7 @@ fn in_use_error(name: &str, pid: i32) -> ConnectorError {
     refusal(
         code::SLOT_FOREIGN,
         format!("slot {name} is in use by server process {pid}, so it was not dropped"),
-        format!(
+        advice!(
             "choose another slot.name; or stop the program that reads the slot, then {RESTART}"
         ),
     )
@@ -293,7 +293,7 @@ pub(crate) fn check_usable(name: &str, slot: &Slot, server: &Server) -> Result<(
         return Err(refusal(
             code::SLOT_LOST,
             format!("slot {name} was invalidated at {}: {cause}", lsn_text(slot.confirmed_flush)),
-            format!("{}; to prevent this, {prevention}", resnapshot(name)),
+            advice!("{}; to prevent this, {prevention}", resnapshot(name)),
         ));
     }
     Ok(())
@@ -368,10 +368,10 @@ fn behind_slot_error(name: &str, lsn: Lsn, confirmed: Lsn) -> ConnectorError {
             "the stored position {lsn} is before {confirmed}, to which slot {name} was advanced: the server \
              would skip the transactions committed in between"
         ),
-        format!(
-            "{}; or skip those transactions: {steps}",
+        advice!(
+            "{}; or skip those transactions: {}",
             resnapshot(name),
-            steps = OffsetEdit::default()
+            OffsetEdit::default()
                 .set("lsn", confirmed)
                 .allow_skip()
                 .because("left out")
@@ -388,7 +388,7 @@ fn check_same_server(stored: &StoredOffset, server: &Server) -> Result<(), Conne
                 "the stored position belongs to server {id}, but this server is {}",
                 server.system_id
             ),
-            format!("set database.hostname to the original server, or {}", begin_again(None)),
+            advice!("set database.hostname to the original server, or {}", begin_again(None)),
         ));
     }
     Ok(())
@@ -421,7 +421,7 @@ pub(crate) fn check_same_history(
     ))
 }
 
-fn resnapshot(slot: &str) -> String {
+fn resnapshot(slot: &str) -> Advice {
     begin_again(Some(slot))
 }
 
@@ -429,7 +429,7 @@ fn lsn_text(lsn: Option<Lsn>) -> String {
     lsn.map_or_else(|| "an unknown position".to_owned(), |lsn| lsn.to_string())
 }
 
-fn refusal(code: &'static str, what: String, remedy: impl Into<String>) -> ConnectorError {
+fn refusal(code: &'static str, what: String, remedy: impl Into<Advice>) -> ConnectorError {
     ConnectorError::stop(code, ErrorKind::Position, what, remedy)
 }
 

@@ -5,7 +5,8 @@
 use std::collections::{BTreeMap, HashSet};
 
 use highwater_cdc::source::CodedWarning;
-use highwater_connector::{Finding, Severity};
+use highwater_connector::remedy::Advice;
+use highwater_connector::{Finding, Severity, advice};
 
 use super::identity::{self, IdentityDefect};
 use super::role::{after_owner_grants, owner_grants, reading_remedy};
@@ -163,7 +164,7 @@ fn warning(
         PublishObstacle::Renamed => (
             "is published under the name of its partitioned table, which is not captured"
                 .to_owned(),
-            "add the partitioned table to table.include.list".to_owned(),
+            "add the partitioned table to table.include.list".into(),
         ),
         PublishObstacle::Administered => {
             (format!("is not in publication {name}"), after_owner_grants(&first_tables, add))
@@ -183,14 +184,16 @@ fn warning(
             ),
             // With the owners' rights, the connector publishes the tables itself.
             if first_tables.iter().all(|table| table.owner_grant.is_some()) {
-                owner_grants(&first_tables).join("; ")
+                Advice::sql(owner_grants(&first_tables).join("; "))
             } else {
-                format!("as the owner: {add}; or make {user} a member of the owners' roles")
+                advice!(
+                    "as the owner: <sql>{add}</sql>; or make {user} a member of the owners' roles"
+                )
             },
         ),
         PublishObstacle::Unreadable => (
             format!("cannot be read in full by user {user}"),
-            reading_remedy(&settings.login.user, &queried_tables(inventory, &first_tables)),
+            reading_remedy(&settings.login.user, &queried_tables(inventory, &first_tables)).into(),
         ),
     };
     let what = format!("{} is not captured: it {cause}", list(tables.iter().map(|it| &it.name)));

@@ -1,7 +1,7 @@
 //! Opens the replication and catalog connections, and identifies the server.
 
 use highwater_connector::remedy::RESTART;
-use highwater_connector::{CONNECTOR_NAME, ConnectorError, Retry};
+use highwater_connector::{CONNECTOR_NAME, ConnectorError, Retry, advice};
 
 use crate::catalog::Catalog;
 use crate::client::replication_connection::{QueryError, Session};
@@ -42,9 +42,9 @@ impl Connections {
 
         Self::open(settings).await.map_err(|mut error| {
             if error.code == code::CONFIG && database == Some(&settings.login.database) {
-                error.remedy = format!(
+                error.remedy = advice!(
                     "{}, then {RESTART}; or, if a dump is being restored, wait for its end and run \
-                     highwater pipeline recover {CONNECTOR_NAME}",
+                     <command>highwater pipeline recover {CONNECTOR_NAME}</command>",
                     error.remedy
                 );
             }

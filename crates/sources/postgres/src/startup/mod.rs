@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 use highwater_cdc::schema::SchemaHistory;
 use highwater_connector::{
-    ConnectorError, ErrorKind, Finding, Generation, SourceItem, Start, TaskStore,
+    ConnectorError, ErrorKind, Finding, Generation, SourceItem, Start, TaskStore, advice,
 };
 
 use crate::changes::stream::{Protocol, StreamStartup};
@@ -37,10 +37,11 @@ use crate::offset::{State, StoredOffset};
 use crate::output::Output;
 use crate::output::delivery::Delivery;
 use crate::output::revise::Revision;
+use crate::preflight::plan::PublicationPlan;
 use crate::preflight::start_decision::{
     Action, Slot, StartInputs, decide, decide_or_replace, flag_possible_restore,
 };
-use crate::preflight::{self, Capacity, plan::PublicationPlan};
+use crate::preflight::{self, Capacity};
 use crate::settings::{Settings, SnapshotMode};
 use crate::snapshot::first::{self, Exported, FirstReader};
 use crate::snapshot::recovery;
@@ -102,7 +103,7 @@ pub(crate) async fn open(
                 "snapshot.mode=initial_only would leave slot {} unread and retaining WAL",
                 settings.slot
             );
-            let remedy = format!("restore snapshot.mode; or {}", begin_again(Some(&settings.slot)));
+            let remedy = advice!("restore snapshot.mode; or {}", begin_again(Some(&settings.slot)));
             return Err(ConnectorError::stop(code::CONFIG, ErrorKind::Configuration, what, remedy));
         }
     }

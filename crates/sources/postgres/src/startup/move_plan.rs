@@ -5,16 +5,15 @@ use std::cmp::Ordering;
 
 use highwater_connector::{
     ConnectorError, MovePlan, MoveTarget, OffsetChange, OffsetDecision, RecordCount, Redelivery,
-    RedeliveryCount, RedeliveryFilter, SourceOffset,
+    RedeliveryCount, RedeliveryFilter, SourceOffset, advice,
 };
 
 use crate::error::{begin_again, drop_statement};
 use crate::offset::debezium::is_debezium_offset;
 use crate::offset::lsn::Lsn;
 use crate::offset::{State, StoredOffset};
-use crate::preflight::drop_slot;
-use crate::preflight::offset_edit;
 use crate::preflight::start_decision::{Server, Slot};
+use crate::preflight::{drop_slot, offset_edit};
 use crate::settings::{Adopt, Settings, SnapshotMode};
 use crate::startup::{Connections, formats_unstated_error};
 
@@ -189,7 +188,7 @@ fn time_target_error(settings: &Settings, slot: Option<&Slot>) -> ConnectorError
     match slot.and_then(|slot| slot.confirmed_flush) {
         Some(oldest) => MoveTarget::refused(
             format!("{what}, and slot {name} sends no WAL from before {oldest}"),
-            format!("specify an LSN of at least {oldest}, or {}", begin_again(None)),
+            advice!("specify an LSN of at least {oldest}, or {}", begin_again(None)),
         ),
         None => MoveTarget::refused(
             format!("{what}, and slot {name} has no position"),

@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use highwater_connector::remedy::{Action, DISCARDS, RESTART};
-use highwater_connector::{ConnectorError, ErrorKind};
+use highwater_connector::{ConnectorError, ErrorKind, advice};
 
 use super::Tracker;
 use super::job::Scope;
@@ -208,10 +208,10 @@ impl Tracker {
                 code::TABLE_CHANGED,
                 ErrorKind::Source,
                 drift.reason.clone(),
-                format!(
-                    "to read the table again, {DISCARDS}: {patch}; to continue without a snapshot, use the \
+                advice!(
+                    "to read the table again, {DISCARDS}: {}; to continue without a snapshot, use the \
                      value warn",
-                    patch = Action::set("table.change.handling.mode", "snapshot")
+                    Action::set("table.change.handling.mode", "snapshot")
                 ),
             )),
         }
@@ -712,9 +712,9 @@ impl Comparer<'_> {
             true => "remove it from table.include.list",
             false => "add it to table.exclude.list",
         };
-        let remedy = format!(
-            "make sure that the table has a primary key or another replica identity, then ALTER \
-             PUBLICATION {} ADD TABLE {}; {RESTART}. To stop capturing the table, {leave_out}",
+        let remedy = advice!(
+            "make sure that the table has a primary key or another replica identity, then \
+             <sql>ALTER PUBLICATION {} ADD TABLE {}</sql>; {RESTART}. To stop capturing the table, {leave_out}",
             quoted(&settings.publication),
             table.name.sql()
         );

@@ -39,7 +39,7 @@ use highwater_cdc::source::Jobs;
 use highwater_cdc::task::journal::{self, Journal, Mark};
 use highwater_connector::remedy::OffsetEdit;
 use highwater_connector::{
-    ConnectorError, ErrorKind, Generation, Position, SourceItem, SourceRecord,
+    ConnectorError, ErrorKind, Generation, Position, SourceItem, SourceRecord, advice,
 };
 
 use crate::error::code;
@@ -339,10 +339,9 @@ fn state_lost(topic: &str) -> ConnectorError {
         code::STATE,
         ErrorKind::Position,
         format!("topic {topic} is missing table state that the stored offset depends on"),
-        format!(
-            "restore the topic; or accept the tables as they are now: {steps}",
-            steps =
-                OffsetEdit::default().remove("publication").because("state lost").while_stopped()
+        advice!(
+            "restore the topic; or accept the tables as they are now: {}",
+            OffsetEdit::default().remove("publication").because("state lost").while_stopped()
         ),
     )
 }

@@ -75,7 +75,7 @@ impl Tracker {
         self.header_mut().id_prefix = prefix;
         let text = "the database may have been restored, but its tables keep their ids, which a renamed \
                     hidden column depends on; compare the copies with highwater verify";
-        (is_broken && needs_old_ids).then(|| Notice::Warning(text.to_owned()))
+        (is_broken && needs_old_ids).then(|| Notice::Warning(text.into()))
     }
 }
 

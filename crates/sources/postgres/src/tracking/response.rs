@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, HashSet};
 
 use highwater_cdc::source::{Command, Ending};
-use highwater_connector::remedy::{Action, DISCARDS};
+use highwater_connector::advice;
+use highwater_connector::remedy::{Action, Advice, DISCARDS};
 
 use super::Tracker;
 use super::compare::{Comparison, DriftKind, Survey, TableDrift};
@@ -23,9 +24,9 @@ const MAX_REPAIRS: usize = 100;
 #[derive(Debug)]
 pub(crate) enum Notice {
     /// The connector has done all that its settings ask for.
-    Handled(String),
+    Handled(Advice),
     /// Some consumer lacks changes, or a person must decide.
-    Warning(String),
+    Warning(Advice),
 }
 
 impl Tracker {
@@ -125,14 +126,14 @@ impl Tracker {
             _ => settings.on_table_change == ChangeHandling::Snapshot,
         };
         let response = match (scope, takes_snapshot) {
-            (Scope::Empty, false) => format!("consumers keep the rows of {name}"),
-            (_, false) => format!(
-                "consumers' copies are stale until you take a snapshot, {DISCARDS}: {snapshot}",
-                snapshot = Action::snapshot(name)
+            (Scope::Empty, false) => advice!("consumers keep the rows of {name}"),
+            (_, false) => advice!(
+                "consumers' copies are stale until you take a snapshot, {DISCARDS}: {}",
+                Action::snapshot(name)
             ),
-            (Scope::Empty, true) => format!("consumers' copies of {name} are emptied"),
-            (Scope::Partition(_), true) => "that partition is read".to_owned(),
-            (_, true) => format!("{name} is read in a snapshot"),
+            (Scope::Empty, true) => advice!("consumers' copies of {name} are emptied"),
+            (Scope::Partition(_), true) => "that partition is read".into(),
+            (_, true) => advice!("{name} is read in a snapshot"),
         };
         let is_kept_on_purpose =
             settings.skipped.delete || settings.is_per_table && *kind == DriftKind::Removed;
@@ -147,9 +148,9 @@ impl Tracker {
             (false, _) => self.jobs.mark_stale(name, reason.clone()),
         }
 
-        let text = format!("{reason}; {response}");
+        let text = advice!("{reason}; {response}");
         if takes_snapshot || *scope == Scope::Empty && is_kept_on_purpose {
-            return Some(Notice::Handled(format!("{text} ({})", code::TABLE_CHANGED)));
+            return Some(Notice::Handled(advice!("{text} ({})", code::TABLE_CHANGED)));
         }
 
         tracing::warn!(code = code::TABLE_CHANGED, "{text}");

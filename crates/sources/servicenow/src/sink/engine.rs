@@ -7,7 +7,9 @@ use std::sync::Arc;
 
 use futures_util::FutureExt as _;
 use highwater_cdc::source::CodedWarning;
-use highwater_connector::{ConnectorError, ErrorKind, Receipt, SinkContext, TopicPartition};
+use highwater_connector::{
+    ConnectorError, ErrorKind, Receipt, SinkContext, TopicPartition, advice,
+};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -203,7 +205,7 @@ impl Engine {
 
         match self.settings.on_errors {
             OnErrors::Fail => {
-                let remedy = format!("{}; or {}", error.remedy, job.skip());
+                let remedy = advice!("{}; or {}", error.remedy, job.skip());
                 return Err(ConnectorError { remedy, ..error });
             }
             OnErrors::Log => tracing::warn!(code = error.code, "{}", error.what),

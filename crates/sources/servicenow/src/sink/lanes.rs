@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_connector::remedy::OffsetEdit;
-use highwater_connector::{LogRecord, SinkOffsets, SinkRecord, TopicPartition};
+use highwater_connector::remedy::{Advice, OffsetEdit};
+use highwater_connector::{LogRecord, SinkOffsets, SinkRecord, TopicPartition, advice};
 use tokio::time::Instant;
 
 use super::settings::Settings;
@@ -62,13 +62,13 @@ impl Job {
 
     /// Returns the advice for an error message that tells the operator how to skip this record by
     /// moving the partition's offset.
-    pub(super) fn skip(&self) -> String {
+    pub(super) fn skip(&self) -> Advice {
         let TopicPartition { topic, partition } = &self.lane.0;
         let edit = OffsetEdit::default()
             .partition("kafka_topic", topic)
             .partition("kafka_partition", partition)
             .set("kafka_offset", self.record.original.offset + 1);
-        format!(
+        advice!(
             "skip the record, and any earlier record of its partition that was not written: {}",
             edit.allow_skip().action().while_stopped()
         )

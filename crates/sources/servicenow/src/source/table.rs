@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_connector::remedy::{Action, OffsetEdit};
-use highwater_connector::{Config, ConnectorError, ErrorKind, Problem};
+use highwater_connector::{Config, ConnectorError, ErrorKind, Problem, advice};
 use sha2::{Digest, Sha256};
 
 use super::keys;
@@ -330,7 +330,7 @@ impl Table {
             _ => return failure,
         };
         let commands = action.while_stopped();
-        ConnectorError { remedy: format!("{}: {commands}", failure.remedy), ..failure }
+        ConnectorError { remedy: advice!("{}: {commands}", failure.remedy), ..failure }
     }
 }
 

@@ -3,7 +3,7 @@
 
 use highwater_cdc::source::CodedWarning;
 use highwater_connector::remedy::DISCARDS;
-use highwater_connector::{Config, Finding, Severity};
+use highwater_connector::{Config, Finding, Severity, advice};
 
 use super::table::{PREFIX, Table};
 
@@ -87,7 +87,7 @@ pub(super) fn hidden_columns(what: String, table: &Table) -> Finding {
 /// Returns the status warning for a finding.
 pub(super) fn of_finding(finding: &Finding) -> CodedWarning {
     let Finding { code, what, remedy, .. } = finding;
-    CodedWarning::of_finding(finding, format!("{code}: {what}; {remedy}"))
+    CodedWarning::of_finding(finding, advice!("{code}: {what}; {remedy}"))
 }
 
 /// Returns warnings about problems with the table aliases in the connector's configuration.

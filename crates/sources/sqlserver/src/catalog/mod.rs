@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use highwater_cdc::source::Name as _;
-use highwater_connector::ConnectorError;
+use highwater_connector::{ConnectorError, advice};
 
 pub(crate) use crate::client::Platform;
 use crate::client::sql::{self, remedy};
@@ -67,7 +67,7 @@ impl Database {
         );
         let error = unprepared(code::OUTDATED, what, self.script([remedy::UPGRADE.to_owned()]));
         let remedy =
-            format!("install the latest cumulative update of SQL Server, and {}", error.remedy);
+            advice!("install the latest cumulative update of SQL Server, and {}", error.remedy);
         ConnectorError { remedy, ..error }
     }
 

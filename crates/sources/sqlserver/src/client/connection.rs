@@ -6,17 +6,16 @@ use futures_util::TryStreamExt as _;
 use futures_util::stream::BoxStream;
 use highwater_connector::remedy::{Action, RESTART};
 use highwater_connector::text::row_data;
-use highwater_connector::{ConnectorError, ErrorKind};
+use highwater_connector::{ConnectorError, ErrorKind, advice};
 use tiberius::error::Error;
 use tiberius::{Client, ColumnData, EncryptionLevel, ToSql};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_util::compat::{Compat, TokioAsyncWriteCompatExt as _};
 
-use super::Platform;
 use super::address::Address;
-use super::prelogin;
 use super::sql::{self, Query, remedy};
+use super::{Platform, prelogin};
 use crate::error::{Result, code, transient};
 use crate::offset::Lsn;
 use crate::schema::{Values, clock_micros, size};
@@ -343,33 +342,33 @@ fn login_error(login: &Login, error: Error) -> ConnectorError {
     let stop = |remedy| ConnectorError::stop(code::LOGIN, ErrorKind::Source, &what, remedy);
     match error {
         _ if rejects_credentials(&error) => {
-            stop(format!("check database.user and database.password, then: {RESTART}"))
+            stop(advice!("check database.user and database.password, then: {RESTART}"))
         }
         // The database is also unavailable during a failover or a restore.
         Error::Server(error) if error.code() == 4_060 => ConnectorError {
-            remedy: format!(
+            remedy: advice!(
                 "check the database's name; or, if the login has no user in it, run this as a \
-                 database administrator: {}",
+                 database administrator: <sql>{}</sql>",
                 Platform::of_host(host).script(database, [remedy::create_user(user)]).join("; ")
             ),
             ..transient(&what)
         },
-        _ if lacks_tls => stop(format!(
+        _ if lacks_tls => stop(advice!(
             "enable TLS on the server (in a URL, encrypt=disable connects without TLS); or, to \
              connect without it: {}",
             Action::set("driver.encrypt", "disable")
         )),
         Error::Tls(_) if text.contains("invalid dns name") => stop(
-            "set driver.hostNameInCertificate to a DNS name of the server's certificate".to_owned(),
+            "set driver.hostNameInCertificate to a DNS name of the server's certificate".into(),
         ),
-        error if is_certificate_failure(&error) => stop(format!(
+        error if is_certificate_failure(&error) => stop(advice!(
             "set driver.trustStore to the PEM file of the server's CA (in a URL, add trustStore=FILE, or \
                  trustServerCertificate=true to skip the check); or, to skip the check: {}",
             Action::set("driver.trustServerCertificate", "true")
         )),
         // Windows closes the connection instead of sending an alert, as a server that restarts does.
         Error::Tls(_) | Error::Io { .. } if is_handshake_failure(&text) => ConnectorError {
-            remedy: format!(
+            remedy: advice!(
                 "enable TLS 1.2 or 1.3 on the server, with an ECDHE cipher suite that uses AES-GCM or \
                  ChaCha20; or, to send the password and all data unencrypted: {}",
                 Action::set("driver.encrypt", "disable")

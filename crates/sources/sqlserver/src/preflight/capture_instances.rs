@@ -9,9 +9,9 @@
 //! instance *has begun* at an LSN if it has the changes from there on.
 
 use highwater_connector::remedy::{Action, DISCARDS};
-use highwater_connector::{Finding, Severity};
+use highwater_connector::{Finding, Severity, advice};
 
-use super::advice;
+use super::sql_warning;
 use super::tables::not_captured;
 use crate::catalog::instances::Candidate;
 use crate::catalog::{Catalog, Database};
@@ -106,8 +106,8 @@ impl Usage<'_> {
         let name = &wider.instance.name;
         let own = &self.used.instance.name;
         let choice = match self.settings.instances.include.is_empty() {
-            true => self.add_to_list(EXCLUDED_INSTANCES, own).to_string(),
-            false => format!("remove {own} from {INCLUDED_INSTANCES}"),
+            true => self.add_to_list(EXCLUDED_INSTANCES, own).into(),
+            false => advice!("remove {own} from {INCLUDED_INSTANCES}"),
         };
         if wider.is_readable {
             // A preflight check would choose `wider`, so only a running task gets here. Its status
@@ -123,7 +123,7 @@ impl Usage<'_> {
         let what = format!("{what}; {name} has more columns, but {}", error.what);
         let mut remedy = error.remedy;
         if wider.age() < self.used.age() {
-            remedy += &format!("; then: {choice}");
+            remedy += advice!("; then: {choice}");
         }
         let finding = Finding::new(Severity::Warning, code::ADVICE, what, UNDELIVERED, remedy);
         Finding { sql: error.sql, ..finding }
@@ -146,13 +146,13 @@ impl Usage<'_> {
         let taken: Vec<_> = catalog.instances.iter().map(|it| it.name.as_str()).collect();
         let name = next_name(&used.instance.name, &taken);
         let sql = vec![remedy::add_instance(table, used.instance, &name)];
-        let mut finding = advice(what, UNDELIVERED, database, sql);
+        let mut finding = sql_warning(what, UNDELIVERED, database, sql);
         if settings.instances.exclude.matches(&name) {
             finding.remedy += &format!("; then change {EXCLUDED_INSTANCES}, which matches {name}");
         } else if !settings.instances.accepts(&name) {
-            finding.remedy += &format!("; then: {}", self.add_to_list(INCLUDED_INSTANCES, &name));
+            finding.remedy += advice!("; then: {}", self.add_to_list(INCLUDED_INSTANCES, &name));
         }
-        finding.remedy += &format!(
+        finding.remedy += advice!(
             "; then, if the status reports the table as stale, read it again, {DISCARDS}: {}",
             Action::snapshot(table)
         );

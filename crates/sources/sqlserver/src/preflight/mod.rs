@@ -8,7 +8,7 @@ mod session;
 pub(crate) mod tables;
 
 use highwater_cdc::source::{SnapshotMode, StoredOffset as _};
-use highwater_connector::{ConnectorError, Finding, Retry, Severity, SourceOffset};
+use highwater_connector::{ConnectorError, Finding, Retry, Severity, SourceOffset, advice};
 
 use crate::catalog::instances::{Known, eventual};
 use crate::catalog::{Database, capture_job, user_tables};
@@ -44,9 +44,14 @@ fn check_formats(settings: &Settings, offset: &SourceOffset) -> Result<()> {
 }
 
 /// Builds a warning whose remedy is to run `statements` in the database.
-fn advice(what: String, reason: &str, database: &Database, statements: Vec<String>) -> Finding {
+fn sql_warning(
+    what: String,
+    reason: &str,
+    database: &Database,
+    statements: Vec<String>,
+) -> Finding {
     let sql = database.script(statements);
-    let remedy = format!("run this as a database administrator: {}", sql.join("; "));
+    let remedy = advice!("run this as a database administrator: <sql>{}</sql>", sql.join("; "));
     let sql = Some((sql.join(";\n") + ";").into());
     Finding { sql, ..Finding::new(Severity::Warning, code::ADVICE, what, reason, remedy) }
 }
@@ -55,8 +60,8 @@ fn advice(what: String, reason: &str, database: &Database, statements: Vec<Strin
 pub(crate) fn stopped_job(database: &Database, why: &str) -> Finding {
     let what = format!("the capture job of database {} is not running: {why}", database.name);
     let reason = "no change arrives, and the transaction log cannot be truncated; nothing is lost";
-    let job = advice(what, reason, database, vec![database.platform.start_job().to_owned()]);
-    let remedy = format!("{} {}", database.platform.before_job_start(), job.remedy);
+    let job = sql_warning(what, reason, database, vec![database.platform.start_job().to_owned()]);
+    let remedy = advice!("{} {}", database.platform.before_job_start(), job.remedy);
     Finding { severity: Severity::Error, code: code::CAPTURE_STOPPED.into(), remedy, ..job }
 }
 
@@ -111,7 +116,7 @@ pub(crate) async fn examine(
     }
 
     let mut note = |what: &str, reason, sql| {
-        let finding = advice(what.to_owned(), reason, database, sql);
+        let finding = sql_warning(what.to_owned(), reason, database, sql);
         findings.push(Finding { severity: Severity::Note, ..finding });
     };
     if !job.is_visible {
@@ -138,9 +143,12 @@ pub(crate) async fn examine(
             "the application's statements fail if they write a longer value to a captured column";
         findings.push(match database.platform.text_limit_step() {
             Some(step) => Finding::new(Severity::Warning, code::ADVICE, what, reason, step),
-            None => {
-                advice(what, reason, database, remedy::LIFT_TEXT_LIMIT.map(str::to_owned).into())
-            }
+            None => sql_warning(
+                what,
+                reason,
+                database,
+                remedy::LIFT_TEXT_LIMIT.map(str::to_owned).into(),
+            ),
         });
     }
     Ok(findings)

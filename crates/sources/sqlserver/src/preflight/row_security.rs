@@ -2,9 +2,9 @@
 //! not filter change tables.
 
 use highwater_connector::remedy::{Action, RESTART_CONNECTOR};
-use highwater_connector::{ConnectorError, ErrorKind, Finding};
+use highwater_connector::{ConnectorError, ErrorKind, Finding, advice};
 
-use super::advice;
+use super::sql_warning;
 use crate::catalog::Database;
 use crate::client::Connection;
 use crate::client::sql::{self, remedy};
@@ -35,7 +35,7 @@ pub(crate) async fn filtered(
             "row-level security policy {policy} filters {name}, so its snapshot may lack rows"
         );
         let setting = format!("{POLICY_EXEMPT}=true");
-        let remedy = format!(
+        let remedy = advice!(
             "make the policy's function accept all rows for login {user}, and set {setting} to \
              confirm that; then: {}",
             Action::set(POLICY_EXEMPT, true)
@@ -70,7 +70,7 @@ pub(super) async fn warning(
     let reason =
         "if a policy filters a captured table, its snapshot may lack rows without an error";
     let applies = may_be_hidden(settings, connection).await?;
-    Ok(applies.then(|| advice(what.to_owned(), reason, database, grant_visibility(database))))
+    Ok(applies.then(|| sql_warning(what.to_owned(), reason, database, grant_visibility(database))))
 }
 
 /// Returns true if the user sees clearly fewer rows than are stored. The catalog's row count is
@@ -115,7 +115,7 @@ pub(crate) async fn incomplete(
     );
     let mut error = database.denied(&what, grant_visibility(database));
     if !may_be_hidden(settings, connection).await? {
-        error.remedy = format!(
+        error.remedy = advice!(
             "revoke the DENY VIEW DEFINITION that hides the policy or its schema from user {}, then \
              {RESTART_CONNECTOR}",
             database.user

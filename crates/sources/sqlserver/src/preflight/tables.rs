@@ -3,9 +3,9 @@
 use highwater_cdc::filter::work_table_notice;
 use highwater_cdc::source::{CodedWarning, Name as _, warning_code};
 use highwater_connector::definitions::NOT_CAPTURED;
-use highwater_connector::{ConnectorError, Finding, Severity};
+use highwater_connector::{ConnectorError, Finding, Severity, advice};
 
-use super::{advice, capture_instances, row_security};
+use super::{capture_instances, row_security, sql_warning};
 use crate::catalog::instances::Candidate;
 use crate::catalog::{Catalog, Database};
 use crate::client::Connection;
@@ -75,9 +75,9 @@ pub(crate) fn missing(
     };
     let grants = database.script(objects.iter().map(|object| database.grant_select(object)));
     Some(ConnectorError {
-        remedy: format!(
+        remedy: advice!(
             "correct table.include.list, whose patterns match schema.table; or, if the tables \
-             exist, grant SELECT on them as a database administrator: {}",
+             exist, grant SELECT on them as a database administrator: <sql>{}</sql>",
             grants.join("; ")
         ),
         ..DIALECT
@@ -229,7 +229,8 @@ pub(crate) fn warnings<'a>(
         let names: Vec<_> = untracked.iter().map(ToString::to_string).collect();
         let what = format!("change data capture is not enabled for {}", names.join(", "));
         let sql = untracked.into_iter().map(remedy::enable_table).collect();
-        let finding = not_captured(advice(what, "their rows are not delivered", database, sql));
+        let finding =
+            not_captured(sql_warning(what, "their rows are not delivered", database, sql));
         let finding = finding.about(CodedWarning::subject_of(&names));
         let is_listed = !settings.tables.include.is_empty();
         findings.push(if is_listed {

@@ -6,6 +6,7 @@ use highwater_cdc::encode::TimeMode;
 use highwater_cdc::schema::{ColumnSchema, LogicalType};
 use highwater_cdc::source::{RowFault, SourceRow, SourceSettings};
 use highwater_cdc::{Cell, Row, Scratch, ValueError};
+use highwater_connector::advice;
 use highwater_connector::remedy::Action;
 use tiberius::ColumnData;
 
@@ -184,8 +185,8 @@ impl SourceRow for Image<'_> {
     /// formats, no gap record can copy the message into a topic.
     fn fault(RowError(cause): RowError, settings: &SourceSettings) -> RowFault {
         let fix = match settings.modes {
-            None => "stop capturing the column or the table".to_owned(),
-            Some(_) => format!(
+            None => "stop capturing the column or the table".into(),
+            Some(_) => advice!(
                 "for a time outside the years 1678 to 2261, which nanoseconds cannot hold, use text \
                  for all times: {}",
                 Action::set("time.precision.mode", "isostring")

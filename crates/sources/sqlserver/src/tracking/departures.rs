@@ -4,7 +4,7 @@
 use highwater_cdc::schema::{At, SchemaHistory};
 use highwater_cdc::settings::ChangeHandling;
 use highwater_cdc::source::{Job, Name as _, TableJobs};
-use highwater_connector::{ConnectorError, ErrorKind};
+use highwater_connector::{ConnectorError, ErrorKind, advice};
 
 use super::notices::Notice;
 use super::state::Cursor;
@@ -71,7 +71,7 @@ impl SqlServer {
                 "{name} is no longer visible to user {}, but its capture instance {instance} exists",
                 database.user
             );
-            let remedy = format!(
+            let remedy = advice!(
                 "if the table was dropped, wait for the capture job's next scan; otherwise {}",
                 tables::denied(database, name).remedy
             );

@@ -17,7 +17,7 @@ use highwater_cdc::source::{Job, NoRow, StoredOffset as _, TableJobs};
 use highwater_cdc::task::now_us;
 use highwater_cdc::{Op, Origin};
 use highwater_connector::remedy::{Action, DISCARDS};
-use highwater_connector::{ConnectorError, ErrorKind, TableDescription};
+use highwater_connector::{ConnectorError, ErrorKind, TableDescription, advice};
 
 use super::state::{Cursor, JobId};
 use crate::client::sql;
@@ -299,7 +299,7 @@ impl SqlServer {
         let what = format!("changes of {name} may be missing: {reason}");
         match self.settings.source.handling(ChangeHandling::Fail) {
             ChangeHandling::Fail => {
-                let remedy = format!(
+                let remedy = advice!(
                     "to read the table again, {DISCARDS}: {}; or, to continue without those changes: {}",
                     Action::set("table.change.handling.mode", "snapshot"),
                     Action::set("table.change.handling.mode", "warn")

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use highwater_connector::remedy;
-use highwater_connector::{self as connector, OperatorAction, start_over_remedy};
+use highwater_connector::{self as connector, OperatorAction, advice, remedy, start_over_remedy};
 
 use super::{Cursor, Ending, Job, Jobs};
 use crate::debezium::{self, Action};
@@ -293,10 +292,8 @@ pub fn plan_action(
 
     // A first start skips older signals.
     if !has_state {
-        let remedy = format!(
-            "retry when {show} reports that the connector is running",
-            show = remedy::Action::Show
-        );
+        let remedy =
+            advice!("retry when {} reports that the connector is running", remedy::Action::Show);
         return Err(invalid("the connector has not stored the state of its tables yet", remedy));
     }
     Ok(plan)

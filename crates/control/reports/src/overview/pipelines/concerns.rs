@@ -8,6 +8,7 @@ use highwater_api::overview::{
 use highwater_api::problem::ErrorObject;
 use highwater_api::streams::StreamStatus;
 use highwater_api::warnings::WarningDetails;
+use highwater_connector::advice;
 use highwater_connector::remedy::{Action, Advice};
 
 use crate::file_terms::Wording;
@@ -85,23 +86,24 @@ fn with_cause(
     wording: Wording<'_>,
 ) -> Concern {
     concern.what = Some(what.to_owned());
-    if let Some(error) = error.map(ErrorObject::details) {
-        concern.code = Some(error.code);
-        add_reported_remedy(&mut concern, error.remedy.as_deref(), wording);
+    if let Some(error) = error {
+        concern.code = Some(error.details().code);
+        add_reported_remedy(&mut concern, &Advice::in_object(error.members()), wording);
     }
     concern
 }
 
-/// Gives a concern the remedy that a status reports as text, if there is one.
-fn add_reported_remedy(concern: &mut Concern, remedy: Option<&str>, wording: Wording<'_>) {
-    if let Some(remedy) = remedy {
-        wording.advise(concern, &Advice::read(remedy));
+/// Gives a concern the remedy that a status reports, if there is one.
+fn add_reported_remedy(concern: &mut Concern, remedy: &Advice, wording: Wording<'_>) {
+    if !remedy.is_empty() {
+        wording.advise(concern, remedy);
     }
 }
 
 fn print_warning(mut warning: WarningDetails, wording: Wording<'_>) -> WarningDetails {
-    let printed = wording.print(&Advice::read(&warning.text));
-    warning.text = printed.text;
+    let printed =
+        wording.print(&Advice::received(&warning.text, &std::mem::take(&mut warning.advised)));
+    warning.text = printed.advice.to_string();
     warning.steps = printed.steps;
     warning
 }
@@ -136,25 +138,31 @@ fn state_advice(entry: &ConnectorOverview, wording: Wording<'_>) -> Advice {
     let has_skipped = entry.skipped.parse::<u64>().is_ok_and(|count| count > 0);
     let advice = match entry.dead_letter_topic {
         _ if !has_skipped => Advice::default(),
-        None => Advice::new("the server's log says why records were skipped; "),
-        Some(_) => Advice::new("to see why the records are rejected, ")
-            .run(Action::DeadLetters, &entry.name)
-            .text("; "),
+        None => "the server's log says why records were skipped; ".into(),
+        Some(_) => advice!(
+            "to see why the records are rejected, run {}; ",
+            Action::DeadLetters.of(&entry.name)
+        ),
     };
 
     let class = entry.class.as_deref().unwrap_or_default();
     if class.contains("HttpSink") || class == "http-sink" {
-        let check = "check the receiver and its URL; to see its answers, ";
-        return advice.text(check).run(Action::Attempts, &entry.name);
+        let attempts = Action::Attempts.of(&entry.name);
+        return advice!(
+            "{advice}check the receiver and its URL; to see its answers, run {attempts}"
+        );
     }
 
     // A file's user would be sent to `pipeline show`, which prints this very advice.
     let details = if matches!(wording, Wording::File(_)) { Action::Doctor } else { Action::Show };
-    let check = "if this lasts, check the system that it connects to; for details, ";
-    advice.text(check).run(details, &entry.name)
+    advice!(
+        "{advice}if this lasts, check the system that it connects to; for details, run {}",
+        details.of(&entry.name)
+    )
 }
 
 fn hold_concern(subject: &str, hold: &Hold, wording: Wording<'_>) -> Option<Concern> {
+    let remedy = Advice::in_object(hold.members());
     let hold = hold.details();
     if hold.pressing != Some(true) {
         return None;
@@ -163,7 +171,7 @@ fn hold_concern(subject: &str, hold: &Hold, wording: Wording<'_>) -> Option<Conc
     let sentence = format!("{subject} needs attention");
     let mut found = concern(ConcernKind::Hold, Condition::Degraded, sentence);
     found.what = hold.says;
-    add_reported_remedy(&mut found, hold.remedy.as_deref(), wording);
+    add_reported_remedy(&mut found, &remedy, wording);
     Some(found)
 }
 
@@ -233,8 +241,7 @@ impl DataDefect {
             // The connector's warnings name these tables, with their remedies.
             Self::StaleTables | Self::IncompleteTables => {}
             Self::DeadLetters => {
-                let advice = Advice::default().command(Action::DeadLetters, &entry.name);
-                wording.advise(&mut found, &advice);
+                wording.advise(&mut found, &Action::DeadLetters.of(&entry.name));
             }
             Self::UncopiedTables => {
                 describe_first_table(&mut found, entry, &AuditState::Unchecked, wording);
@@ -262,6 +269,7 @@ fn describe_first_table(
     let mut tables = entry.audit.iter().flat_map(|audit| &audit.tables);
     if let Some(table) = tables.find(|table| table.state == *state) {
         concern.what = Some(format!("{}: {}", table.table, table.what));
-        add_reported_remedy(concern, table.remedy.as_deref(), wording);
+        let remedy = Advice::received(table.remedy.clone().unwrap_or_default(), &table.advised);
+        add_reported_remedy(concern, &remedy, wording);
     }
 }

@@ -8,7 +8,8 @@ use highwater_api::lifecycle::Phase;
 use highwater_api::overview::{
     Concern, ConcernKind, Condition, ConnectorHealth, Origin, PipelineOverview, Step, StepKind,
 };
-use highwater_connector::remedy::{Action, Advice};
+use highwater_connector::advice;
+use highwater_connector::remedy::Action;
 use highwater_pipeline_traits::text::shell_word;
 
 use super::concerns::{concern, worst};
@@ -118,7 +119,7 @@ fn flag_partial_pause(wiring: &PipelineOverview, step_concerns: &mut [Concern]) 
             paused.needs_attention = true;
             if let (Some(part), None) = (&paused.part, &paused.remedy) {
                 // Only a command on one connector causes this state, so a file's user gets one too.
-                let advice = Advice::default().command(Action::Resume, part);
+                let advice = Action::Resume.of(part);
                 Wording::Commands.advise(paused, &advice);
             }
         }
@@ -227,7 +228,7 @@ fn recovery_concern(
     if let Some(failure) = failure {
         found.sentence += &format!(": a step is retried, because {}", failure.what);
         if !failure.remedy.is_empty() {
-            wording.advise(&mut found, &Advice::read(&failure.remedy));
+            wording.advise(&mut found, &failure.remedy);
         }
     }
     found
@@ -279,7 +280,7 @@ fn schema_concern(
     let mut found = concern(ConcernKind::Schema, condition, sentence);
     found.part = Some(sink.to_owned());
     if let Some(text) = before_restart {
-        wording.advise(&mut found, &Advice::new(text).run(Action::Restart, sink));
+        wording.advise(&mut found, &advice!("{text}run {}", Action::Restart.of(sink)));
     }
     Some(found)
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_api::cutover::{CutoverState, Promotion};
 use highwater_api::lifecycle::{Phase, PlanStep};
+use highwater_connector::remedy::Advice;
 use highwater_worker::FileProblem;
 use serde::Deserialize;
 use serde_json::Value;
@@ -56,8 +57,8 @@ pub(super) struct RunningRecovery {
 #[serde(default)]
 pub(super) struct RecoveryFailure {
     pub(super) what: String,
-    #[serde(rename = "do")]
-    pub(super) remedy: String,
+    #[serde(flatten)]
+    pub(super) remedy: Advice,
 }
 
 /// The result of the last work on a copy's schema.

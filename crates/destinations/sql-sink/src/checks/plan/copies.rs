@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
+use highwater_connector::advice;
 use highwater_connector::remedy::{Action, DISCARDS};
 use highwater_pipeline_traits::connector::{Connectors, has_snapshot_rows};
 use highwater_pipeline_traits::endpoint::{Endpoint, STATEMENT_TIMEOUT};
@@ -207,21 +208,20 @@ impl<'a> TargetCopies<'a> {
             .any(|(key, value)| plain(&self.sink_config[key]).trim().eq_ignore_ascii_case(value));
         let tables: Vec<_> = tables.iter().map(|expected| expected.table.clone()).collect();
         if !may_refill || is_archive || appends && !is_lost && !stale.is_empty() {
-            let words: Vec<_> = tables.iter().map(|table| shell_word(table)).collect();
-            let words = printable(words.join(" ").as_bytes());
-            let mut remedy =
-                format!("take a snapshot, {DISCARDS}: highwater snapshot {connector} {words}");
+            let snapshot =
+                Action::Snapshot(tables).of(connector).map(|it| printable(it.as_bytes()));
+            let mut remedy = advice!("take a snapshot, {DISCARDS}: {snapshot}");
             if is_archive {
-                remedy = format!(
+                remedy = advice!(
                     "only a backup has the rows that the source deleted. For the others, empty the copy if it \
                      has no key, and {remedy} --wait; then run the DELETE in the warning of {}",
                     Action::Show.of(sink)
                 );
             } else if is_stopped {
-                remedy = format!("fix the cause that {} names", Action::Show.of(sink));
+                remedy = advice!("fix the cause that {} names", Action::Show.of(sink));
             } else if self.has_refilled && !stale.is_empty() {
                 remedy =
-                    format!("if a connector skips bad records, fix their cause; then {remedy}");
+                    advice!("if a connector skips bad records, fix their cause; then {remedy}");
             }
             return Err(incomplete(&what, remedy));
         }
@@ -389,7 +389,7 @@ impl TargetCheck for TargetCopies<'_> {
                 let what = format!("the target has no checkpoint of connector {sink} in {OFFSETS}");
                 return Err(incomplete(
                     &what,
-                    format!("check the target with {}", Action::Show.of(sink)),
+                    advice!("check the target with {}", Action::Show.of(sink)),
                 ));
             }
             return Ok(TargetState::Behind);

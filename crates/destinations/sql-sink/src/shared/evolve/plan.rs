@@ -1,6 +1,7 @@
 //! Chooses the next statement that changes a target table's columns to match the description of its
 //! source table.
 
+use highwater_connector::advice;
 use highwater_connector::remedy::{Action, RESTART};
 
 use super::mapping::{
@@ -475,7 +476,7 @@ impl EvolutionPlanner<'_> {
         let Some(change) = unsupported_change else { return Ok(None) };
         let what =
             format!("the source {change}, so table {} would have wrong values", self.table.name);
-        let remedy = format!(
+        let remedy = advice!(
             "let the sink apply the change: {}; or make it in the target, then run {RESTART}",
             Action::set("schema.evolution", "follow")
         );

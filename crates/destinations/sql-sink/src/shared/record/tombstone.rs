@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use highwater_cdc::decode::{SOURCE_HEADER, TABLE_HEADER, hw_header};
 use highwater_connector::remedy::Action;
-use highwater_connector::{Generation, Hw, LogRecord, SinkRecord};
+use highwater_connector::{Generation, Hw, LogRecord, SinkRecord, advice};
 
 use super::decoder::header;
 use super::shape::table_name;
@@ -128,7 +128,7 @@ fn ambiguous_tombstone_error(targets: BTreeSet<String>) -> SinkError {
     let examples = Vec::from_iter(targets.into_iter().take(2)).join(" and ");
     let what =
         format!("it is a tombstone that fits several tables of its topic, such as {examples}");
-    bad_record(what).with_remedy(format!(
+    bad_record(what).with_remedy(advice!(
         "delete the row in the target yourself, and skip the record: {}",
         Action::set("errors.tolerance", "all")
     ))

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use highwater_connector::advice;
 use highwater_connector::remedy::Action;
 use highwater_connector::text::row_data;
 use memchr::memchr;
@@ -180,7 +181,7 @@ impl Binding {
             if found.is_none() && (is_key || wanted.column_type.kind != SqlType::Unknown) {
                 let what = format!("table {} has no column {}", table.name, wanted.name);
                 let remedy =
-                    format!("add the column, or {}", Action::set("schema.evolution", "basic"));
+                    advice!("add the column, or {}", Action::set("schema.evolution", "basic"));
                 return Err(stop(code::TABLE, what, remedy));
             }
 
@@ -236,10 +237,10 @@ impl Binding {
         let nullable = join(old, "", |column| format!(", {}", column.nullable_clause(engine)));
         let what =
             format!("the source's key is ({columns}), but table {table} has another primary key");
-        let remedy = format!(
-            "if the source's key has changed, replace it: ALTER TABLE {0} {drop}{nullable}, ADD UNIQUE ({columns}); \
-             or keep it: ALTER TABLE {0} ADD UNIQUE ({columns})",
-            self.name
+        let name = &self.name;
+        let remedy = advice!(
+            "if the source's key has changed, replace it: <sql>ALTER TABLE {name} {drop}{nullable}, ADD UNIQUE ({columns})</sql>; \
+             or keep it: <sql>ALTER TABLE {name} ADD UNIQUE ({columns})</sql>"
         );
         Err(stop(code::TABLE, what, remedy))
     }
@@ -428,7 +429,7 @@ fn unconverted_error(column: &Column, cell: &Cell, unconverted: Unconverted) -> 
     let Unconverted { reason, setting, effect } = unconverted;
     let mut error = unfit_error(column, cell, Unfit::Other(reason));
     if let Some((key, value)) = setting {
-        error.remedy = format!("{effect}: {}; or {}", Action::set(key, value), error.remedy);
+        error.remedy = advice!("{effect}: {}; or {}", Action::set(key, value), error.remedy);
     }
     error
 }
@@ -446,7 +447,7 @@ fn unfit_error(column: &Column, cell: &Cell, unfit: Unfit) -> SinkError {
         Unfit::Other(why) => bad_record(what(why)).caused_by(cause),
         Unfit::FractionalSeconds => {
             let mut error = bad_record(what("it has more fractional digits")).caused_by(cause);
-            error.remedy = format!(
+            error.remedy = advice!(
                 "allow the sink to cut them off: {}",
                 Action::set("time.truncate.enabled", "true")
             );

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use highwater_cdc::apply::{Applied, LastRecord, PositionLost, StoredMarks};
 use highwater_connector::remedy::Action;
-use highwater_connector::{CONNECTOR_NAME, Retry, TopicPartition};
+use highwater_connector::{CONNECTOR_NAME, Retry, TopicPartition, advice};
 
 use super::Target;
 use crate::error::{Result, SinkError, code, position_lost, retry, stop};
@@ -364,9 +364,9 @@ impl Target {
                 "table {table} is the copy of {other} from {other_server}, written by {connector}, so it cannot also be \
                  the copy of {source} from {server}"
             );
-            let remedy = format!(
+            let remedy = advice!(
                 "give them different tables with collection.name.format; or, if their keys never overlap, merge them: {}; or, if the first \
-                 is no longer copied: DELETE FROM {TABLES} WHERE target_table = {}",
+                 is no longer copied: <sql>DELETE FROM {TABLES} WHERE target_table = {}</sql>",
                 Action::set_all(&[
                     ("truncate.enabled", "false"),
                     ("snapshot.delete.enabled", "false")
@@ -415,7 +415,7 @@ fn fenced_error(partition: &TopicPartition) -> SinkError {
             "another task has taken over partition {partition} in the target, or the target was restored"
         ),
     );
-    error.remedy = format!(
+    error.remedy = advice!(
         "if this repeats, make sure that only one server runs {CONNECTOR_NAME}; {}",
         error.remedy
     );

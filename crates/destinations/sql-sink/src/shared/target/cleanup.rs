@@ -7,8 +7,8 @@
 
 use std::collections::BTreeMap;
 
-use highwater_connector::Retry;
-use highwater_connector::remedy::{Action, RESTART};
+use highwater_connector::remedy::{Action, Advice, RESTART};
+use highwater_connector::{Retry, advice};
 
 use super::{Assumption, Target};
 use crate::error::{Result, SinkError, code, stop};
@@ -315,13 +315,13 @@ fn other_table_error(cleanup: &Cleanup<'_>, link: &CleanupLink, grant: &str) -> 
         names(cleanup),
         link.description
     );
-    let restart = format!(", then run {RESTART}");
+    let restart = advice!(", then run {RESTART}");
     let suspend = match grant {
-        "" => String::new(),
-        _ => format!("; or let the sink suspend it: {grant}{restart}"),
+        "" => Advice::default(),
+        _ => advice!("; or let the sink suspend it: <sql>{grant}</sql>{restart}"),
     };
-    let remedy = format!(
-        "remove it: {}{restart}{suspend}; or allow such changes: {}",
+    let remedy = advice!(
+        "remove it: <sql>{}</sql>{restart}{suspend}; or allow such changes: {}",
         link.removal,
         Action::set("cleanup.cascade.enabled", "true")
     );

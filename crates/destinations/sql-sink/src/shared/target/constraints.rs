@@ -2,7 +2,7 @@
 //! checks, and stores rows that are postponed after a unique violation.
 
 use highwater_connector::remedy::DISCARDS;
-use highwater_connector::{Retry, TopicPartition};
+use highwater_connector::{Retry, TopicPartition, advice};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -94,8 +94,7 @@ impl Target {
             json if json.is_empty() => Vec::new(),
             json => serde_json::from_str(&json).map_err(|_| {
                 let what = format!("the waiting rows in {TABLES} are not readable");
-                let remedy = format!(
-                    "run DELETE {parts}; then request a snapshot of all tables, {DISCARDS}"
+                let remedy = advice!("run <sql>DELETE {parts}</sql>; then request a snapshot of all tables, {DISCARDS}"
                 );
                 stop(code::TABLE, what, remedy)
             })?,

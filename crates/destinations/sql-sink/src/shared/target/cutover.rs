@@ -4,6 +4,7 @@
 
 use std::time::SystemTime;
 
+use highwater_connector::advice;
 use highwater_connector::remedy::RESTART;
 use highwater_pipeline_traits::kind::CUTOVER_REFUSED;
 use highwater_pipeline_traits::text::shell_word;
@@ -89,7 +90,7 @@ impl Target {
 }
 
 fn live_target_error(protection: &Protection, what: &str, advice: &str) -> SinkError {
-    let remedy = format!(
+    let remedy = advice!(
         "{advice}; or, to let the source replace the applications' rows, run highwater allow-overwrite \
          TARGET_URL --confirm {}, and then {RESTART}",
         shell_word(&protection.confirmation_code())

@@ -7,6 +7,8 @@
 //! OID. Its `scope` is the OID of `highwater_tables`: if that differs, the database was restored, and the
 //! marker proves nothing.
 
+use highwater_connector::advice;
+
 use super::{CopyName, Target};
 use crate::error::{Result, SinkError, code, stop};
 use crate::shared::evolve::TableMapping;
@@ -25,9 +27,9 @@ pub(super) fn first_parts(id: &str) -> [RowKey; 2] {
 }
 
 fn unreadable_mapping(connector: &str, table: &IdDigest) -> SinkError {
-    let remedy = format!(
-        "let the sink match that table by name: DELETE FROM {TABLES} WHERE connector = {} AND \
-         target_table LIKE {}",
+    let remedy = advice!(
+        "let the sink match that table by name: <sql>DELETE FROM {TABLES} WHERE connector = {} AND \
+         target_table LIKE {}</sql>",
         literal(connector),
         RowGroup::MappingOf(table).pattern()
     );

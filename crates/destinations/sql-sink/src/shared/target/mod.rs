@@ -29,7 +29,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use highwater_connector::remedy::Action;
-use highwater_connector::{ConnectorError, Generation, Retry};
+use highwater_connector::{ConnectorError, Generation, Retry, advice};
 use highwater_database::mysql::ClientError;
 use highwater_database::{Address, IAM_REMEDY, TextRows as Rows};
 
@@ -440,7 +440,7 @@ fn not_connected(error: ConnectorError) -> SinkError {
         Retry::Never if error.code.contains("TLS") => stop(
             code::LOGIN,
             reworded(&error.what),
-            format!("{} (in connection.url)", reworded(&error.remedy)),
+            advice!("{} (in connection.url)", error.remedy.map(reworded)),
         ),
         Retry::Never => login_refused(error.what),
     }
@@ -455,7 +455,7 @@ pub(crate) fn not_defined(error: SinkError, sql: &str) -> SinkError {
 }
 
 fn login_refused(what: String) -> SinkError {
-    let remedy = format!(
+    let remedy = advice!(
         "check connection.url, connection.username and connection.password; {}",
         Action::set("connection.password", "PASSWORD")
     );
@@ -463,7 +463,7 @@ fn login_refused(what: String) -> SinkError {
 }
 
 fn foreign_key_error(what: String) -> SinkError {
-    let remedy = format!(
+    let remedy = advice!(
         "a snapshot reads tables in any order, so drop the foreign key until it ends, or run {}",
         Action::set("foreign.key.checks", "false")
     );

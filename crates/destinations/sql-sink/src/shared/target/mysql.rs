@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use highwater_connector::advice;
 use highwater_connector::text::row_data;
 use highwater_database::join_statements;
 use highwater_database::mysql::reader::{Malformed, Reader};
@@ -281,9 +282,11 @@ impl MySql {
 }
 
 fn too_large(what: String) -> SinkError {
-    let remedy = "raise the limit: SET GLOBAL max_allowed_packet = 1073741824, or on a managed \
-                  service change the parameter max_allowed_packet";
-    bad_record(what).with_remedy(remedy.to_owned())
+    let remedy = advice!(
+        "raise the limit: <sql>SET GLOBAL max_allowed_packet = 1073741824</sql>, or on a managed \
+                  service change the parameter max_allowed_packet"
+    );
+    bad_record(what).with_remedy(remedy)
 }
 
 fn is_table_ddl(sql: &str) -> bool {

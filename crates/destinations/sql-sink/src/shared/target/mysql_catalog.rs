@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use highwater_connector::advice;
+
 use super::Rows;
 use super::mysql::{MySql, classified};
 use crate::error::{Cause, Result, code, stop};
@@ -173,7 +175,7 @@ impl MySql {
                 "table {name} ({kind}) has no transactions, so it cannot commit with the checkpoint"
             );
             let quoted = Engine::MySql.qualified(name);
-            let remedy = format!("convert it: ALTER TABLE {quoted} ENGINE=InnoDB");
+            let remedy = advice!("convert it: <sql>ALTER TABLE {quoted} ENGINE=InnoDB</sql>");
             return Err(stop(code::TABLE, what, remedy).caused_by(Cause::WrongObjectType));
         }
 

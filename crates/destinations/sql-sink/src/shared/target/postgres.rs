@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures_util::future::{join, maybe_done};
 use futures_util::{FutureExt as _, SinkExt as _};
+use highwater_connector::advice;
 use highwater_connector::remedy::{RESTART, TASK_RETRIES};
 use highwater_connector::text::row_data;
 use highwater_database::SessionSettings;
@@ -388,7 +389,7 @@ fn rejected_transaction(error: &tokio_postgres::Error) -> SinkError {
 
     let what = format!("the target's pooler does not allow transactions: {}", classified.what);
     let remedy =
-        format!("set the pooler's pool_mode to transaction or session, then run {RESTART}");
+        advice!("set the pooler's pool_mode to transaction or session, then run {RESTART}");
     stop(code::LOGIN, what, remedy)
 }
 
@@ -443,7 +444,7 @@ fn classified(error: &tokio_postgres::Error) -> SinkError {
         // 42P05: another client of a pooler has left a statement with the name that COPY wanted.
         ("55P03" | "42P05", _) | (_, "40") => retry(code::INTERRUPTED, plain),
         ("53300", _) => {
-            let remedy = format!(
+            let remedy = advice!(
                 "close unused connections (pg_stat_activity), or raise max_connections or the \
                  CONNECTION LIMIT of the role or database; {TASK_RETRIES}"
             );

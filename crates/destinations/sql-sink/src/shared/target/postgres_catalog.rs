@@ -1,5 +1,6 @@
 //! Reads the definitions of any number of PostgreSQL tables with one query.
 
+use highwater_connector::advice;
 use serde::Deserialize;
 
 use super::postgres::Postgres;
@@ -113,11 +114,11 @@ impl CatalogTableJson {
                 "{name} is a view, a foreign table or an unlogged table, so it cannot commit with the checkpoint"
             );
             let remedy = match &*self.persistence {
-                "u" => format!(
-                    "convert it: ALTER TABLE {} SET LOGGED",
+                "u" => advice!(
+                    "convert it: <sql>ALTER TABLE {} SET LOGGED</sql>",
                     Engine::Postgres.qualified(name)
                 ),
-                _ => "replace it with an ordinary table".to_owned(),
+                _ => "replace it with an ordinary table".into(),
             };
             return Err(stop(code::TABLE, what, remedy).caused_by(Cause::WrongObjectType));
         }

@@ -4,14 +4,13 @@
 //! records do not identify their server. The record's log position must also appear to come from
 //! the target server's own log.
 
-use highwater_connector::Retry;
 use highwater_connector::remedy::Action;
+use highwater_connector::{Retry, advice};
 
 use super::{Rows, Target};
 use crate::error::{Result, SinkError, code, stop};
 use crate::shared::record::{Provenance, TableName};
-use crate::shared::sql::SinkDialect as _;
-use crate::shared::sql::literal;
+use crate::shared::sql::{SinkDialect as _, literal};
 use crate::shared::types::Engine;
 
 /// The result of checking whether a target table is the very table from which its records were
@@ -180,7 +179,7 @@ pub(crate) fn writes_to_source(table: &TableName) -> SinkError {
         "table {table} appears to be the source of these records: it has the source's database and name, and \
          the target's own log is being captured; the sink would overwrite it with old values"
     );
-    let remedy = format!(
+    let remedy = advice!(
         "point connection.url at the copy: {}; or choose other tables with collection.name.format; or, only if \
          the target is another server: {}",
         Action::set("connection.url", "URL"),

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use highwater_connector::{Config, Retry};
+use highwater_connector::{Config, Retry, advice};
 use highwater_database::postgres::{LoginError, Session};
 use highwater_database::{Address, mysql, postgres};
 use tokio::time::{Instant, sleep, timeout};
@@ -108,7 +108,7 @@ impl Watchdog {
             && error.cause == Cause::LockTimeout
         {
             error.what = format!("the sink has waited too long for {wait}: {}", error.what);
-            error.remedy = format!("end that session's transaction; {}", error.remedy);
+            error.remedy = advice!("end that session's transaction; {}", error.remedy);
         }
         self.set_lock_wait(None);
         result

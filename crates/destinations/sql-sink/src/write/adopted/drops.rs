@@ -1,7 +1,7 @@
 //! Reports the adopted tables and columns that the source has dropped, and drops them after consent.
 
-use highwater_connector::Retry;
-use highwater_connector::remedy::Action;
+use highwater_connector::remedy::{Action, Advice};
+use highwater_connector::{Retry, advice};
 
 use crate::error::Result;
 use crate::shared::evolve::{HeldDrop, TableMapping};
@@ -23,7 +23,7 @@ pub(crate) struct HeldDrops {
 /// A drop that had consent, and that the target has rejected.
 struct RejectedDrop {
     code: String,
-    warning: String,
+    warning: Advice,
 }
 
 impl HeldDrops {
@@ -50,7 +50,7 @@ impl HeldDrops {
                 Ok(()) => drop(find_held(session, tables, &held).await?),
                 Err(error) if error.retry == Retry::Backoff => return Err(error),
                 Err(error) => {
-                    let warning = format!(
+                    let warning = advice!(
                         "{held} was not dropped, because {}; fix the cause, then run {}",
                         error.what,
                         Action::Restart.of(&session.settings.connector)
@@ -69,7 +69,7 @@ impl HeldDrops {
         &self,
         session: &mut WriteSession,
         tables: &mut TargetTables,
-    ) -> Result<Vec<String>> {
+    ) -> Result<Vec<Advice>> {
         // An operator may have dropped an object by hand.
         for held in pending_drops(&tables.mappings).iter().take(MAX_NAMED) {
             find_held(session, tables, held).await?;
@@ -78,7 +78,7 @@ impl HeldDrops {
         Ok(self.warnings(&session.settings.connector, pending_drops(&tables.mappings)))
     }
 
-    fn warnings(&self, connector: &str, pending: Vec<HeldDrop>) -> Vec<String> {
+    fn warnings(&self, connector: &str, pending: Vec<HeldDrop>) -> Vec<Advice> {
         let mut warnings = Vec::new();
         let mut waiting = Vec::new();
         for held in pending {
@@ -152,7 +152,7 @@ async fn find_held(
     Ok(None)
 }
 
-fn consent_request(connector: &str, waiting: &[HeldDrop]) -> String {
+fn consent_request(connector: &str, waiting: &[HeldDrop]) -> Advice {
     let (named, others) = waiting.split_at(waiting.len().min(MAX_NAMED));
     let names: Vec<_> = named.iter().map(ToString::to_string).collect();
     let codes: Vec<_> = named.iter().map(|held| held.code.as_str()).collect();
@@ -161,7 +161,7 @@ fn consent_request(connector: &str, waiting: &[HeldDrop]) -> String {
         count => format!(" ({count} more drops follow these)"),
     };
 
-    format!(
+    advice!(
         "the target keeps what the source has dropped or replaced until you consent: {}{more}; other changes are \
          still applied. To drop that data for good while the sink runs: {}",
         names.join(", "),
@@ -185,7 +185,7 @@ mod tests {
 
     #[test]
     fn a_rejected_drop_is_not_asked_for_again() {
-        let rejected = vec![RejectedDrop { code: "c1".to_owned(), warning: "failed".to_owned() }];
+        let rejected = vec![RejectedDrop { code: "c1".to_owned(), warning: "failed".into() }];
 
         let warnings = HeldDrops { rejected }.warnings("copy", vec![held(1), held(2)]);
 

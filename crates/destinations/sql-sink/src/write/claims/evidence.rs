@@ -1,5 +1,6 @@
 //! Decides whether a sink may write an existing target table. A name is no proof that it may.
 
+use highwater_connector::advice;
 use highwater_connector::remedy::Action;
 use sha2::{Digest as _, Sha256};
 
@@ -130,7 +131,7 @@ impl TableClaims {
             Ok(None) => return Ok(None),
             Err(error) if error.cause == Cause::WrongObjectType => {
                 let renaming = renaming(session.engine(), name);
-                let remedy = format!("{}; or rename it: {renaming}", error.remedy);
+                let remedy = advice!("{}; or rename it: <sql>{renaming}</sql>", error.remedy);
                 return Ok(Some(error.with_remedy(remedy)));
             }
             Err(error) => return Err(error),
@@ -259,8 +260,8 @@ fn unclaimed(settings: &Settings, name: &TableName, code: &str) -> SinkError {
         what = format!("{what}, and {OVERWRITE_CONSENT} names it without its current code");
     }
 
-    let remedy = format!(
-        "to keep that table, exclude the source's, or run {} in the target; to let the source \
+    let remedy = advice!(
+        "to keep that table, exclude the source's, or run <sql>{}</sql> in the target; to let the source \
          replace its rows, run {}",
         renaming(settings.engine(), name),
         Action::set(OVERWRITE_CONSENT, code)

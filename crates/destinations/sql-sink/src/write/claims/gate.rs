@@ -5,7 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use highwater_connector::{CONNECTOR_NAME, Retry};
+use highwater_connector::remedy::Advice;
+use highwater_connector::{Retry, advice};
 
 use super::Candidate;
 use crate::error::{Result, SinkError};
@@ -34,7 +35,7 @@ pub(crate) enum Admission {
 struct WaitingTable {
     claim: PendingClaim,
     /// The cause with its remedy, until it is gone.
-    cause: Option<String>,
+    cause: Option<Advice>,
 }
 
 /// The source tables that wait for a claim, by [`Candidate::id`].
@@ -49,7 +50,7 @@ pub(crate) struct ClaimGate {
 
 impl ClaimGate {
     /// Returns the causes that still stop tables, by the tables' ids.
-    pub(crate) fn causes(&self) -> impl Iterator<Item = (String, String)> {
+    pub(crate) fn causes(&self) -> impl Iterator<Item = (String, Advice)> {
         self.waiting.iter().filter_map(|(id, table)| Some((id.clone(), table.cause.clone()?)))
     }
 
@@ -421,7 +422,7 @@ async fn store_stop(
     session: &mut WriteSession,
     tables: &mut TargetTables,
     request: &Request<'_>,
-    cause: Option<String>,
+    cause: Option<Advice>,
 ) -> Result<()> {
     let claim = PendingClaim { table: request.table.clone(), is_rename: request.is_rename };
     let name = request.state_name();
@@ -447,9 +448,9 @@ async fn end_stop(session: &mut WriteSession, tables: &mut TargetTables, id: &st
 }
 
 /// Returns an obstacle as one line for the status.
-fn describe(obstacle: &SinkError, settings: &Settings) -> String {
-    let remedy = obstacle.remedy.replace(CONNECTOR_NAME, &settings.connector);
-    format!("{}; {remedy}", obstacle.what)
+fn describe(obstacle: &SinkError, settings: &Settings) -> Advice {
+    let remedy = obstacle.remedy.of(&settings.connector);
+    advice!("{}; {remedy}", obstacle.what)
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
+use highwater_connector::advice;
 use highwater_connector::remedy::RESTART;
 use highwater_connector::text::row_data;
 
@@ -380,7 +381,7 @@ fn collision(binding: &Binding, key: &[String]) -> SinkError {
         binding.table.name,
         row_data(key.join(", "))
     );
-    let remedy = format!(
+    let remedy = advice!(
         "if another pipeline writes that row, give it another key in that pipeline's source, and then \
          run {RESTART}; or, to give each source table of this sink a new copy and leave the present \
          tables as they are, set table.name.format to {SEPARATE_NAMES} and request a snapshot of \

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use highwater_cdc::decode::TABLE_HEADER;
-use highwater_connector::{Generation, LogRecord, Retry, remedy};
+use highwater_connector::{Generation, LogRecord, Retry, advice, remedy};
 
 use super::copies::match_existing_columns;
 use super::new_tables::create_tables;
@@ -467,7 +467,7 @@ fn missing_table(engine: Engine, collation: &str, shape: &Shape) -> SinkError {
     let ddl = creation(engine, collation, shape, None).statement(engine);
 
     let what = format!("table {} does not exist", shape.table);
-    stop(code::TABLE, what, format!("let the sink create it: {allow}; or run {ddl}"))
+    stop(code::TABLE, what, advice!("let the sink create it: {allow}; or run <sql>{ddl}</sql>"))
 }
 
 /// Returns the error for a tombstone whose target table is unknown, so that the delete is not lost.
@@ -478,7 +478,7 @@ fn unplaced_tombstone(record: &LogRecord) -> Option<Box<SinkError>> {
 
     let what =
         format!("it deletes a row of {table}, but no earlier record shows which table is its copy");
-    let remedy = format!(
+    let remedy = advice!(
         "delete the row in the target yourself, and skip the record: {}",
         remedy::Action::set("errors.tolerance", "all")
     );

@@ -147,7 +147,7 @@ impl DefaultFiller {
                 Err(error) => {
                     if session.has_rows(table).await? {
                         let what = &error.what;
-                        let remedy = &error.remedy;
+                        let remedy = error.remedy.as_str();
                         tracing::warn!(table = %table.name, remedy, "a default was not applied: {what}");
                         mapping.unfilled.push(id.clone());
                     }

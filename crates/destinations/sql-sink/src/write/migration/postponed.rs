@@ -6,8 +6,8 @@
 //! The user's objects that depend on the column are its *blockers*. Objects that Highwater has copied are
 //! no blockers, because the sink may drop them.
 
-use highwater_connector::Retry;
 use highwater_connector::remedy::TASK_RETRIES;
+use highwater_connector::{Retry, advice};
 
 use super::SchemaEditor;
 use crate::error::{Cause, Result, SinkError, code, retry};
@@ -153,8 +153,8 @@ pub(crate) async fn needs_wider_type(
 
     let what =
         format!("a value needs the {widening}, but {blockers} in the target prevents the change");
-    let remedy = format!(
-        "in the target, drop {blockers}, run {}, and recreate what you dropped; {TASK_RETRIES}",
+    let remedy = advice!(
+        "in the target, drop {blockers}, run <sql>{}</sql>, and recreate what you dropped; {TASK_RETRIES}",
         widening.sql()
     );
     Ok(retry(code::TABLE, what).with_remedy(remedy))

@@ -1,6 +1,7 @@
 //! Links a source table to the copy that was created for it before the pipeline started, if a
 //! migration has changed the source table since. The usual steps then alter the copy.
 
+use highwater_connector::advice;
 use highwater_connector::remedy::RESTART;
 
 use super::copies::match_existing_columns;
@@ -124,7 +125,7 @@ fn check_filled_table(earlier: &Shape, shape: &Shape) -> Result<()> {
         earlier.table,
         lost.join(", ")
     );
-    let remedy = format!("rename or drop those columns in the target too, then run {RESTART}");
+    let remedy = advice!("rename or drop those columns in the target too, then run {RESTART}");
     Err(stop(code::TABLE, what, remedy))
 }
 

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use highwater_cdc::ReadReason;
+use highwater_connector::remedy::Advice;
 use highwater_connector::{LogRecord, TopicPartition};
 use highwater_keyed_sink::{Defect, Rereads};
 use highwater_sink_task::{ReplacingRead, Reporter};
@@ -37,7 +38,7 @@ const REST_FACTOR: u32 = 10;
 pub(crate) struct CatchUp {
     stopped: Vec<StoppedTable>,
     /// The cause that the last probe of each table has found, by the table's id.
-    causes: BTreeMap<String, String>,
+    causes: BTreeMap<String, Advice>,
     rereads: Rereads,
     handovers: Handovers,
 }
@@ -101,7 +102,7 @@ impl CatchUp {
         !self.stopped.is_empty()
     }
 
-    pub(crate) const fn causes(&self) -> &BTreeMap<String, String> {
+    pub(crate) const fn causes(&self) -> &BTreeMap<String, Advice> {
         &self.causes
     }
 

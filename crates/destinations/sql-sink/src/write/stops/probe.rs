@@ -4,7 +4,8 @@
 //! A probe tries three things in order: the schema change that was deferred, the rejected row, and the
 //! privileges for a *read*, the new snapshot that will replace the copy's rows.
 
-use highwater_connector::{CONNECTOR_NAME, Retry};
+use highwater_connector::remedy::Advice;
+use highwater_connector::{Retry, advice};
 
 use super::decision::is_own_problem;
 use super::filter::StoppedTable;
@@ -24,13 +25,13 @@ const LOCKED: &str = "another session holds a lock on the table; end that sessio
 pub(super) async fn remaining_cause(
     applier: &mut Applier,
     table: &mut StoppedTable,
-) -> Result<Option<String>> {
+) -> Result<Option<Advice>> {
     // An operator may have altered the table since it was described.
     applier.tables.cache.forget_table(&table.name);
 
     let Err(mut error) = try_all(applier, table).await else { return Ok(None) };
     if error.cause == Cause::LockTimeout {
-        return Ok(Some(LOCKED.to_owned()));
+        return Ok(Some(LOCKED.into()));
     }
     if error.retry == Retry::Backoff {
         return Err(error);
@@ -150,12 +151,12 @@ async fn try_removal(applier: &mut Applier, name: &TableName) -> Result<()> {
 }
 
 /// Returns an error as one line for the status. Its row data stays marked, so only administrators see it.
-fn describe(error: &SinkError, connector: &str) -> String {
-    let mut remedy = error.remedy.replace(CONNECTOR_NAME, connector);
+fn describe(error: &SinkError, connector: &str) -> Advice {
+    let mut remedy = error.remedy.of(connector);
     if error.code == code::RECORD {
-        remedy.insert_str(0, "correct the row in the source, or ");
+        remedy = advice!("correct the row in the source, or {remedy}");
     }
-    format!("{}; {remedy}", error.what).replace('\n', " ")
+    advice!("{}; {remedy}", error.what).map(|text| text.replace('\n', " "))
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ mod schema_change;
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use highwater_connector::{TopicPartition, remedy};
+use highwater_connector::{TopicPartition, advice, remedy};
 pub(super) use retry::RowRetry;
 pub(super) use schema_change::ReleasedRows;
 use serde::de::IgnoredAny;
@@ -393,7 +393,7 @@ pub(super) async fn reject_abandoned_rows(
 
     let restore = remedy::Action::set_all(&needed);
     let what = "rows wait in the target for a unique value, and this task cannot insert them";
-    let remedy = format!(
+    let remedy = advice!(
         "restore the settings under which they wait: {restore}. If the topics have several partitions, also \
          set tasks.max to their number"
     );

@@ -5,7 +5,7 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use highwater_connector::Finding;
+use highwater_connector::{Finding, advice};
 use highwater_pipeline::file::{MISTAKE, PipelineSpec};
 use highwater_pipeline::{is_last_applied, pipelines_of_file};
 use highwater_pipeline_traits::error::{CommandError, Exit};
@@ -76,12 +76,8 @@ impl FollowerCheck {
             else {
                 continue;
             };
-            let problem = FileProblem {
-                file: shown.clone(),
-                code,
-                what: format!("on {server}: {what}"),
-                remedy,
-            };
+            let problem =
+                FileProblem::new(shown.clone(), code, format!("on {server}: {what}"), &remedy);
 
             for name in
                 pipelines_of_file(&worker.pipeline_records(), &shown).into_iter().chain(file.name)
@@ -118,8 +114,8 @@ async fn require_applied(
     }
 
     let what = "only the leader applies files, and it does not have this version";
-    Err(CommandError::unchanged(Exit::Refused, MISTAKE, what).remedy(format!(
-        "give every server the same file; or, highwater pipeline apply {}{}",
+    Err(CommandError::unchanged(Exit::Refused, MISTAKE, what).remedy(advice!(
+        "give every server the same file; or, <command>highwater pipeline apply {}{}</command>",
         shell_word(path),
         url_flag(&LocalApi { caller, operator: &() })
     )))

@@ -7,9 +7,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use highwater_connector::remedy::Action;
+use highwater_connector::remedy::{Action, Advice};
 use highwater_connector::text::shell_word;
-use highwater_connector::{ConnectorError, ErrorKind, Finding, Hold, Severity};
+use highwater_connector::{ConnectorError, ErrorKind, Finding, Hold, Severity, advice};
 use highwater_kafka_client::{KafkaError, OutgoingRecord};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -69,10 +69,10 @@ fn left_slot(name: &str, slot: &str, plugin: Option<&Plugin>, properties: &Prope
 }
 
 /// Returns the remedy that needs no stored login.
-fn manual_remedy(LeftSlot { connector, slot, .. }: &LeftSlot) -> String {
-    format!(
-        "run SELECT pg_drop_replication_slot('{}') in the database, then run highwater connector \
-         {FORGET_SLOT} {}",
+fn manual_remedy(LeftSlot { connector, slot, .. }: &LeftSlot) -> Advice {
+    advice!(
+        "run <sql>SELECT pg_drop_replication_slot('{}')</sql> in the database, then run <command>highwater connector \
+         {FORGET_SLOT} {}</command>",
         slot.replace('\'', "''"),
         shell_word(connector)
     )
@@ -96,7 +96,7 @@ fn finding(left: &LeftSlot, lookup: &SlotLookup, is_name_reused: bool) -> Findin
     };
     // That command would delete the new connector of the same name.
     let remedy = match left.can_log_in && !is_name_reused {
-        true => format!(
+        true => advice!(
             "run {}; or {}",
             Action::Delete { drops_slot: true }.of(connector),
             manual_remedy(left)
@@ -110,7 +110,7 @@ fn finding(left: &LeftSlot, lookup: &SlotLookup, is_name_reused: bool) -> Findin
             "the connector was deleted, but not its replication slot {slot} at {server}: {state}"
         ),
         "a slot that nobody reads retains WAL, which can fill the database's disk",
-        format!("create the connector again; or, if the slot is no longer needed, {remedy}"),
+        advice!("create the connector again; or, if the slot is no longer needed, {remedy}"),
     )
     .of(connector)
 }

@@ -140,7 +140,7 @@ impl ConnectorRemover {
             }
             Ok(Err(mut error)) => {
                 // The task is stopped, so nothing retries automatically.
-                error.remedy = "retry when the source is reachable".to_owned();
+                error.remedy = "retry when the source is reachable".into();
                 Err(Refusal::Source(release_error(&pipeline.name, error)))
             }
             Err(_) => Err(Refusal::Source(release_error(

@@ -15,7 +15,7 @@ use std::time::Duration;
 use highwater_cdc::baseline::{Ancestors, ReadState, SnapshotIndex, SourceTables};
 use highwater_connector::remedy::DISCARDS;
 use highwater_connector::text::shell_word;
-use highwater_connector::{ConnectorError, ErrorKind};
+use highwater_connector::{ConnectorError, ErrorKind, advice};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
@@ -219,9 +219,9 @@ fn attempts_exhausted(
     let what = format!(
         "connector {connector} could not provide the current rows of {table} in {MAX_ATTEMPTS} attempts: {cause}"
     );
-    let remedy = format!(
+    let remedy = advice!(
         "fix the cause, and start the consumer again after a minute; or first send the table \
-         to all consumers, {DISCARDS}: highwater snapshot {} {} --wait",
+         to all consumers, {DISCARDS}: <command>highwater snapshot {} {} --wait</command>",
         shell_word(connector),
         shell_word(table)
     );

@@ -11,7 +11,7 @@ use std::sync::{Arc, LazyLock};
 use futures_util::future::join_all;
 use highwater_connector::remedy::Action;
 use highwater_connector::{
-    ConnectorError, ErrorKind, FEATURE_MISSING, MissingClass, Problem, Routing,
+    ConnectorError, ErrorKind, FEATURE_MISSING, MissingClass, Problem, Routing, advice,
 };
 use highwater_kafka_client::OutgoingRecord;
 use tokio::sync::watch;
@@ -305,7 +305,7 @@ pub(crate) fn unplannable(name: &str, problems: &[Problem]) -> ConnectorError {
         "CONFIG_INVALID",
         ErrorKind::Configuration,
         format!("the stored configuration is invalid: {}", listed(problems)),
-        format!(
+        advice!(
             "{} with a valid configuration, or {} to remove a key",
             Action::Update.of(name),
             Action::Unset("KEY".to_owned()).of(name)

@@ -163,6 +163,7 @@ mod tests {
         let stored = StoredStatus {
             state: State::Stopped,
             trace: None,
+            error: None,
             worker_id: herder.config.worker_id.clone(),
             generation: 1,
             version: None,

@@ -160,8 +160,7 @@ impl EditPlanner {
         let checked = checked.unwrap_or_else(|_| {
             Err(ConnectorError {
                 what: format!("the target did not respond within {TIMEOUT:?}"),
-                remedy: "check that the target is running and reachable from this server"
-                    .to_owned(),
+                remedy: "check that the target is running and reachable from this server".into(),
                 ..no_response_error("a check", TIMEOUT)
             })
         });

@@ -8,7 +8,7 @@ use futures_util::FutureExt as _;
 use highwater_connector::remedy::RESTART_CONNECTOR;
 use highwater_connector::{
     ConnectorError, ErrorKind, Retry, SinkContext, SinkFailure, SinkOffsets, SinkTask,
-    TopicPartition,
+    TopicPartition, advice,
 };
 use highwater_kafka_client::{Awaited, Commit, Consumer, ErrorCode, KafkaError, Polled};
 use tokio::sync::watch;
@@ -183,7 +183,7 @@ impl RunningSink {
         {
             return None;
         }
-        let remedy = format!(
+        let remedy = advice!(
             "errors.retry.timeout expired: fix the reported error, then {RESTART_CONNECTOR}"
         );
         Some(ConnectorError { retry: Retry::Never, remedy, ..error })
@@ -426,19 +426,19 @@ const PERMANENT_GROUP_ERRORS: [ErrorCode; 6] = [
 /// Converts a failure of the consumer group into a connector error.
 fn group_error(error: &KafkaError) -> ConnectorError {
     let (code, kind, remedy) = if error.is(ErrorCode::OFFSET_OUT_OF_RANGE) {
-        let remedy = format!(
+        let remedy = advice!(
             "set the connector's offsets, or set consumer.override.auto.offset.reset to where \
              reading should begin, then {RESTART_CONNECTOR}"
         );
         ("SINK_NO_OFFSET", ErrorKind::Position, remedy)
     } else if error.is(ErrorCode::INVALID_SESSION_TIMEOUT) {
-        let remedy = format!(
+        let remedy = advice!(
             "set consumer.override.session.timeout.ms between the brokers' \
              group.min.session.timeout.ms (6000) and group.max.session.timeout.ms (1800000), then {RESTART_CONNECTOR}"
         );
         ("SINK_GROUP_REFUSED", ErrorKind::Log, remedy)
     } else if PERMANENT_GROUP_ERRORS.into_iter().any(|permanent| error.is(permanent)) {
-        let remedy = format!(
+        let remedy = advice!(
             "change the group or the connector's consumer.override settings, then {RESTART_CONNECTOR}"
         );
         ("SINK_GROUP_REFUSED", ErrorKind::Log, remedy)

@@ -8,7 +8,7 @@ use std::time::Duration;
 use highwater_cdc::baseline::{Answer, Filter, Start};
 use highwater_cdc::direct::{note_absence, sink_names};
 use highwater_connector::remedy::Action;
-use highwater_connector::{Begin, ConnectorError, ErrorKind, TopicPartition, schema_topic};
+use highwater_connector::{Begin, ConnectorError, ErrorKind, TopicPartition, advice, schema_topic};
 use highwater_kafka_client::{KafkaError, OffsetSpec};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -455,7 +455,7 @@ impl StartSearch {
                 Answer::NeedsRead(_) => {}
                 Answer::Unsupported(why) => {
                     let what = format!("the sink cannot start from a snapshot: {why}");
-                    let remedy = format!(
+                    let remedy = advice!(
                         "to read only the retained records: {}",
                         Action::set("begin", "earliest")
                     );

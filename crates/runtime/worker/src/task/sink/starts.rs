@@ -11,7 +11,7 @@ use highwater_cdc::decode::ChangeEvent;
 use highwater_cdc::rules::events::outbox::message::TrailMessage;
 use highwater_cdc::source::CodedWarning;
 use highwater_connector::{
-    Begin, ConnectorError, ErrorKind, Fact, Hw, LogRecord, SinkContext as _, TopicPartition,
+    Begin, ConnectorError, ErrorKind, Fact, Hw, LogRecord, SinkContext as _, TopicPartition, advice,
 };
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -89,10 +89,10 @@ impl Starts {
         if let Some(topics) = self.topics(|start| start.is_incomplete)
             && self.configured != Some(Begin::Earliest)
         {
-            let warning = format!(
+            let warning = advice!(
                 "SINK_HISTORY_INCOMPLETE: the target lacks the changes that retention had deleted from \
                  {topics} before the sink started, that may hold hidden values, or that predate \
-                 the capture; for the remedy, run: highwater doctor"
+                 the capture; for the remedy, run: <command>highwater doctor</command>"
             );
             CodedWarning::new("SINK_HISTORY_INCOMPLETE", [&topics], warning).report(facts);
             facts.push(("history_incomplete", topics));

@@ -7,8 +7,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use highwater_connect_data::Value;
-use highwater_connector::remedy::Action;
-use highwater_connector::{Routing, SourceTask, TableDescription};
+use highwater_connector::remedy::{Action, Advice};
+use highwater_connector::{Routing, SourceTask, TableDescription, advice};
 use highwater_kafka_client::OffsetSpec;
 use highwater_transforms::Record;
 use rand::seq::SliceRandom as _;
@@ -166,13 +166,13 @@ impl MergedTopics {
         self.checked = Instant::now();
     }
 
-    pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
+    pub(super) fn warnings(&self) -> impl Iterator<Item = Advice> {
         let remedy = match self.rerouting {
             Some(_) => "add the table to the key with ByLogicalTableRouter",
             None => "give each table its own topic",
         };
         self.compacted.iter().map(move |topic| {
-            format!(
+            advice!(
                 "topic {topic} is compacted and receives several tables, so rows with equal keys \
                  replace each other; {remedy}, or run {}",
                 Action::set_topic(topic, "cleanup.policy", "delete")

@@ -9,7 +9,7 @@ use highwater_connector::remedy::{Action, RESTART_CONNECTOR};
 use highwater_connector::text::row_data;
 use highwater_connector::{
     ConnectorError, ErrorKind, HW_HEADER, Hw, OtherKey, Position, STATES_HEADER, SourceRecord,
-    ValueFormat,
+    ValueFormat, advice,
 };
 use highwater_kafka_client::OutgoingRecord;
 
@@ -122,7 +122,7 @@ pub(crate) fn too_large(
             subject(record, position),
             limit.connector
         ),
-        format!("to deliver the row: {raise}; {next_step}"),
+        advice!("to deliver the row: {raise}; {next_step}"),
     )
 }
 
@@ -136,7 +136,7 @@ pub(crate) fn without_key(record: &OutgoingRecord, position: &dyn Position) -> C
             "{} has no key (a TRUNCATE, or data without a key), but topic {topic} is compacted",
             subject(record, position)
         ),
-        format!(
+        advice!(
             "set cleanup.policy=delete on topic {topic}, or exclude the table from capture, then {RESTART_CONNECTOR}"
         ),
     )

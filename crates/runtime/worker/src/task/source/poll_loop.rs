@@ -8,10 +8,10 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use highwater_cdc::decode::SOURCE_HEADER;
 use highwater_cdc::source::{CodedWarning, warning_code};
-use highwater_connector::text::shell_word;
+use highwater_connector::remedy::Advice;
 use highwater_connector::{
-    CONNECTOR_NAME, ConnectorError, ErrorKind, Fact, Hw, Position, RecordKind, RecordValues,
-    SourceItem, SourceRecord, SourceTask, ValueRecord,
+    ConnectorError, ErrorKind, Fact, Hw, Position, RecordKind, RecordValues, SourceItem,
+    SourceRecord, SourceTask, ValueRecord,
 };
 use highwater_kafka_client::OutgoingRecord;
 use highwater_transforms::Record;
@@ -104,10 +104,7 @@ impl RunningSource {
         let mut facts = self.task.facts();
         let skipped = self.meter.skipped.total();
 
-        let name = shell_word(&self.name);
-        for (_, text) in &mut facts {
-            *text = text.replace(CONNECTOR_NAME, &name);
-        }
+        Advice::name_connector_in(&mut facts, &self.name);
         if let Some(events) = &self.events {
             events.take_from(&mut facts);
         }

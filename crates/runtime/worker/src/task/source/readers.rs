@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use highwater_cdc::source::CodedWarning;
+use highwater_connector::remedy::STEPS_FACT;
 use highwater_connector::{ConnectorError, Fact, Retry};
 use jiff::Timestamp;
 use tokio::sync::watch;
@@ -109,7 +110,9 @@ fn merge_statuses(readers: &[watch::Receiver<Status>], task: &mut Status) {
             match facts.iter_mut().find(|(known, _)| known == name) {
                 // All readers share this counter.
                 Some((SKIPPED_ROWS, count)) => count.clone_from(value),
-                Some(("warnings" | CodedWarning::FACT, lines)) => lines.extend(["\n", value]),
+                Some(("warnings" | CodedWarning::FACT | STEPS_FACT, lines)) => {
+                    lines.extend(["\n", value])
+                }
                 Some((_, values)) => values.extend([", ", value]),
                 None => facts.push((name, value.clone())),
             }

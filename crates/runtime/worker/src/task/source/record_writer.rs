@@ -8,7 +8,7 @@ use bytes::Bytes;
 use highwater_connector::remedy::RESTART_CONNECTOR;
 use highwater_connector::{
     ConnectorError, ErrorKind, Generation, GenerationMark, Hw, Position, RecordKind, SkippedRow,
-    SourceOffset, SourceRecord, Tail,
+    SourceOffset, SourceRecord, Tail, advice,
 };
 use highwater_kafka_client::{KafkaError, OutgoingRecord, Writer};
 use tokio::time::Instant;
@@ -252,7 +252,7 @@ impl RecordWriter {
 
         let mut error = too_large(outgoing, size, &limit, position);
         if size > MAX_RECORD_BYTES {
-            error.remedy = format!(
+            error.remedy = advice!(
                 "no setting admits a record above {MAX_RECORD_BYTES} bytes; exclude the large column or \
                  field, then {RESTART_CONNECTOR}"
             );

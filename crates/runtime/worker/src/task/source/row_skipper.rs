@@ -12,7 +12,7 @@ use highwater_connect_data::{JsonConverter, JsonOptions};
 use highwater_connector::remedy::Action;
 use highwater_connector::text::hide_row_data;
 use highwater_connector::{
-    ConnectorError, HW_HEADER, Hw, Routing, SchemaAndValue, SkippedRow, Topics,
+    ConnectorError, HW_HEADER, Hw, Routing, SchemaAndValue, SkippedRow, Topics, advice,
 };
 use highwater_kafka_client::OutgoingRecord;
 use highwater_transforms::Chain;
@@ -166,7 +166,7 @@ impl RowSkipper {
         error: &ConnectorError,
     ) -> Result<String, ConnectorError> {
         self.skips.note(id).ok_or_else(|| {
-            let remedy = format!("{}; or, {}", error.remedy, id.remedy(error.code));
+            let remedy = advice!("{}; or, {}", error.remedy, id.remedy(error.code));
             ConnectorError { remedy, ..error.clone() }
         })
     }
@@ -217,10 +217,10 @@ impl RowSkipper {
 
         let is_truncate = change.as_ref().is_some_and(EncodedChange::is_truncate);
         if error.code == WITHOUT_KEY && is_truncate && self.has_skipped_operations {
-            error.remedy = format!(
-                "skip TRUNCATE with {patch}; or {}",
-                error.remedy,
-                patch = Action::set(SKIPPED_OPERATIONS, "t")
+            error.remedy = advice!(
+                "skip TRUNCATE with {}; or {}",
+                Action::set(SKIPPED_OPERATIONS, "t"),
+                error.remedy
             );
         }
 

@@ -99,7 +99,7 @@ async fn offset_change_rejected_by_the_source_changes_nothing() {
     let before = life.api.get(PATH).await.expect(200);
     bench.server.state().refusal = Some(OffsetDecision::Refused {
         what: "transaction 9 is not there yet".to_owned(),
-        remedy: "wait for it".to_owned(),
+        remedy: "wait for it".into(),
     });
     let ahead = entry(json!({ "tx": 9, "event": 0 }));
     let refused = patch(&life, "?allowSkip=true", ahead.clone()).await;

@@ -1,6 +1,7 @@
 //! Reporting and releasing the resources that a source retains for a connector that is not running.
 
-use highwater_connector::{CONNECTOR_NAME, Hold};
+use highwater_connector::Hold;
+use highwater_connector::remedy::RESUME;
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -11,7 +12,7 @@ use crate::support::trail;
 fn hold() -> Hold {
     Hold {
         says: "the slot holds 7 bytes".to_owned(),
-        remedy: format!("highwater connector resume {CONNECTOR_NAME}"),
+        remedy: RESUME.into(),
         by_hand: "drop the slot".to_owned(),
         pressing: true,
         facts: vec![("held_bytes", "7".to_owned())],

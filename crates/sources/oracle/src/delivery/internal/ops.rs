@@ -141,7 +141,7 @@ impl OpsEvent {
         let details = vec![
             ("code", error.code.to_string()),
             ("message", error.what.clone()),
-            ("action", error.remedy.clone()),
+            ("action", error.remedy.to_string()),
         ];
         Self::new(OpsKind::Stop, details)
     }

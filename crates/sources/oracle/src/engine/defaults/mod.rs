@@ -27,6 +27,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use highwater_cdc::source::Warnings;
+use highwater_connector::advice;
 use highwater_connector::remedy::RESTART_CONNECTOR;
 
 use super::Stopped;
@@ -243,7 +244,7 @@ fn doubtful_columns(
     // Without the dictionary, assume the worst: every column has a default, under a guard.
     let defaults =
         found.unwrap_or_else(|error| {
-            warnings.ask_for_review("column defaults", &version.table, format!(
+            warnings.ask_for_review("column defaults", &version.table, advice!(
             "cannot list the column defaults of {}, so each NULL in its redo is checked with a \
              query; {RESTART_CONNECTOR} to end that: {error}",
             version.table

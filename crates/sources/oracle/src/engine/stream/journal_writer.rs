@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use highwater_connector::advice;
+
 use super::ChangeStream;
 use crate::engine::output::RecordOutput;
 use crate::engine::{RecordPosition, Stopped};
@@ -96,7 +98,7 @@ impl<O: RecordOutput> ChangeStream<O> {
                 self.delivery.own_topics().journal,
                 first.scn
             ),
-            format!(
+            advice!(
                 "restore the previous value of cdc.txjournal.topic, or read the redo again: {}",
                 crate::schema::move_position(&first.scn.to_string())
             ),

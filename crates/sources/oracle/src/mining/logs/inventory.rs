@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use highwater_connector::advice;
 use highwater_connector::remedy::RESTART_CONNECTOR;
 
 use crate::error::start_over;
@@ -205,7 +206,7 @@ fn purged_error(log: &RedoLog) -> OracleError {
             log.next.previous(),
             log.name
         ),
-        format!(
+        advice!(
             "RMAN> RESTORE ARCHIVELOG SEQUENCE {} THREAD {}; then {RESTART_CONNECTOR}; or {}",
             log.sequence,
             log.thread,
@@ -267,7 +268,7 @@ fn log_gap_error(thread: RedoThread, missing: &str, from: Scn, until: Scn) -> Or
             "logs of thread {thread} are missing: {missing}, with SCNs {from} to {}",
             until.previous()
         ),
-        format!(
+        advice!(
             "set cdc.archive.destination to a destination that has the logs, or restore them with RMAN \
              and {RESTART_CONNECTOR}; or {}",
             start_over()

@@ -1,6 +1,7 @@
 //! Checks that a database matches the stored position and has a configuration that can be captured.
 
-use highwater_connector::remedy::RESTART_CONNECTOR;
+use highwater_connector::advice;
+use highwater_connector::remedy::{Advice, RESTART_CONNECTOR};
 
 use crate::error::start_over;
 use crate::session::{
@@ -65,7 +66,7 @@ impl Topology {
                      threads",
                     self.enabled.len()
                 ),
-                format!(
+                advice!(
                     "disable all threads except the one that the position belongs to, and {RESTART_CONNECTOR}; or {}",
                     start_over()
                 ),
@@ -75,7 +76,7 @@ impl Topology {
     }
 }
 
-fn topology_error(what: impl Into<String>, remedy: impl Into<String>) -> OracleError {
+fn topology_error(what: impl Into<String>, remedy: impl Into<Advice>) -> OracleError {
     OracleError::new(Code::Topology, what, remedy)
 }
 
@@ -98,7 +99,7 @@ pub fn check_identity(database: &Database, stored: Option<Identity>) -> Result<(
             stored.dbid, database.name, found.dbid
         )
     };
-    Err(topology_error(what, format!("connect to the original database; or {}", start_over())))
+    Err(topology_error(what, advice!("connect to the original database; or {}", start_over())))
 }
 
 fn check_role_and_logging(

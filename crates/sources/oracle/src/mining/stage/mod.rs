@@ -9,6 +9,7 @@ use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 
+use highwater_connector::advice;
 use highwater_connector::remedy::RESTART_TASK;
 
 use crate::{Code, OracleError};
@@ -213,7 +214,7 @@ fn damaged(what: &str) -> OracleError {
     OracleError::new(
         Code::Corruption,
         format!("the staging file of a mining step is corrupt: {what}"),
-        format!(
+        advice!(
             "check the volume of cdc.buffer.spill.dir, then {RESTART_TASK} to repeat the mining step"
         ),
     )

@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io::{BufReader, Read};
 
+use highwater_connector::advice;
 use highwater_connector::remedy::RESTART_TASK;
 
 use super::file::SpillFile;
@@ -109,7 +110,7 @@ pub(crate) fn damaged(place: &str, why: impl std::fmt::Display) -> OracleError {
     OracleError::new(
         Code::Corruption,
         format!("cannot read the changes of an open transaction from {place}: {why}"),
-        format!(
+        advice!(
             "check the volume of cdc.buffer.spill.dir, then {RESTART_TASK} to read the redo again"
         ),
     )

@@ -2,7 +2,7 @@
 
 use highwater_cdc::settings::raise_record_limit;
 use highwater_connector::remedy::OffsetEdit;
-use highwater_connector::{ConnectorError, ErrorKind};
+use highwater_connector::{ConnectorError, ErrorKind, advice};
 
 use crate::error::{code, unreadable};
 use crate::offset::Partial;
@@ -49,9 +49,9 @@ fn altered_transaction(what: String) -> ConnectorError {
         code::TRANSACTION,
         ErrorKind::Position,
         format!("{what}: the publication or its tables were altered"),
-        format!(
-            "redeliver the transaction in its current form: {steps}",
-            steps = OffsetEdit::default()
+        advice!(
+            "redeliver the transaction in its current form: {}",
+            OffsetEdit::default()
                 .remove("commit_lsn")
                 .remove("event_index")
                 .action()

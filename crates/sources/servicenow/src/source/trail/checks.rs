@@ -6,8 +6,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use highwater_cdc::source::Name as _;
 use highwater_connector::definitions::NOT_CAPTURED;
-use highwater_connector::remedy::DISCARDS;
-use highwater_connector::{ConnectorError, Finding, Severity};
+use highwater_connector::remedy::{Advice, DISCARDS};
+use highwater_connector::{ConnectorError, Finding, Severity, advice};
 use tokio::time::{Instant, timeout_at};
 
 use super::catalog::{self, Hierarchy, Observed, UPDATED};
@@ -33,7 +33,7 @@ const BASES_TIMEOUT: Duration = Duration::from_secs(9);
 
 const REPAIR: &str = "highwater pipeline repair then removes the rows that remain";
 
-fn warning(code: &'static str, what: String, reason: &str, remedy: impl Into<String>) -> Finding {
+fn warning(code: &'static str, what: String, reason: &str, remedy: impl Into<Advice>) -> Finding {
     Finding::new(Severity::Warning, code, what, reason, remedy)
 }
 
@@ -161,7 +161,7 @@ pub(super) fn too_many_ids(table: &str, limit: usize) -> Finding {
     let mut finding =
         missed_departures(table, &format!("the limit of {limit} stored IDs is reached"));
     finding.remedy =
-        format!("raise {TRACKED_ROWS}; {REPAIR}; or set it to 0, which discards all IDs");
+        advice!("raise {TRACKED_ROWS}; {REPAIR}; or set it to 0, which discards all IDs");
     finding
 }
 

@@ -7,6 +7,7 @@ use std::fmt::Debug;
 use highwater_cdc::schema::LogicalType;
 use highwater_cdc::source::{CatalogColumn, RowFault, SourceRow, SourceSettings};
 use highwater_cdc::{Cell, Scratch, ValueError};
+use highwater_connector::advice;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -246,7 +247,7 @@ impl SourceRow for Image<'_> {
         let (ValueError::Unrepresentable(field, _) | ValueError::SchemaMismatch(field)) = error;
         RowFault {
             cause: format!("the value of {field} does not have the field's type"),
-            fix: format!("add {field} to {TEXT_FIELDS}, or correct the value"),
+            fix: advice!("add {field} to {TEXT_FIELDS}, or correct the value"),
         }
     }
 }

@@ -13,7 +13,7 @@ use highwater_connector::Importance::{High, Low, Medium};
 use highwater_connector::KeyType::{Choice, List, String as Text};
 use highwater_connector::{
     AllowedPaths, Config, ConfigDef, ConfigKey, ConnectorError, ErrorKind, Problem,
-    RECOVERY_POLICY, patterns, start_over_remedy,
+    RECOVERY_POLICY, advice, patterns, start_over_remedy,
 };
 
 use crate::client::Client;
@@ -287,7 +287,7 @@ impl Settings {
         let remedy = match error {
             Error::ClockBehind { .. } => start_over_remedy("start over with a new snapshot"),
             Error::ColumnHidden(column) => {
-                format!("grant the user read access to {table}.{column}, or leave out the table")
+                advice!("grant the user read access to {table}.{column}, or leave out the table")
             }
             _ => return failure,
         };

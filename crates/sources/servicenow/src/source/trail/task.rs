@@ -16,7 +16,7 @@ use highwater_connector::definitions::{Definitions, Detail};
 use highwater_connector::rows::{ReadContext, RowReader};
 use highwater_connector::{
     Config, ConfigDef, ConnectorError, ErrorKind, ExactlyOnce, Finding, Problem, SourceOffset,
-    UrlForm, start_over_remedy,
+    UrlForm, advice, start_over_remedy,
 };
 use tokio::time::Instant;
 
@@ -158,7 +158,7 @@ impl DatabaseSource for Trail {
             let what =
                 format!("the stored positions belong to the instance {other}, not {address}");
             let start_over = start_over_remedy("read all tables again");
-            let remedy = format!("restore database.hostname and database.port; or {start_over}");
+            let remedy = advice!("restore database.hostname and database.port; or {start_over}");
             return Err(ConnectorError::stop(
                 DIALECT.offset_code,
                 ErrorKind::Position,
