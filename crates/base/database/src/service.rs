@@ -50,7 +50,7 @@ pub enum TakesEffect {
 
 impl Service {
     /// Lists the roles for [`Self::of_postgres`].
-    pub const POSTGRES_ROLES: &str =
+    const POSTGRES_ROLES: &str =
         "SELECT rolname::text FROM pg_catalog.pg_roles WHERE rolname ~ '(superuser|admin)$'";
 
     /// Lists the accounts for [`Self::of_mysql_accounts`]. It needs `SELECT` on `mysql.user`.

@@ -21,7 +21,7 @@ pub const HEADER: &str = crate::header_names::REPAIR;
 
 /// The name of the header that has the envelope of a removal. The record's own value is not a
 /// delete, because a Kafka client that ignores headers would mistake it for a delete by the application.
-pub const REMOVAL_HEADER: &str = crate::header_names::REPAIR_REMOVAL;
+pub(crate) const REMOVAL_HEADER: &str = crate::header_names::REPAIR_REMOVAL;
 
 /// The statement of the `ddl` record that carries a removal.
 pub(crate) const REMOVAL_STATEMENT: &str = "-- repair of one destination";

@@ -128,7 +128,7 @@ pub fn check(config: &Config) -> Result<(), String> {
 }
 
 /// Returns the definitions of the settings `topic.routing` and `tombstones.on.delete`.
-pub fn topic_keys() -> Vec<ConfigKey> {
+pub(crate) fn topic_keys() -> Vec<ConfigKey> {
     use Importance::{High, Low};
     use KeyType::Choice;
     keys! {

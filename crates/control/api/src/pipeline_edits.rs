@@ -77,7 +77,7 @@ pub struct ShapeEdit {
 
 /// The choice of a pipeline's part.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
-pub struct PartQuery {
+pub(crate) struct PartQuery {
     /// The name of a destination, which may be a new one. Without it, the part is the source.
     pub destination: Option<String>,
 }

@@ -101,7 +101,7 @@ impl Remedy {
     }
 
     /// Adds the steps that the error's cause contains.
-    pub fn noting(self, steps: &[AdviceStep]) -> Self {
+    pub(crate) fn noting(self, steps: &[AdviceStep]) -> Self {
         let [command, file, form] =
             [self.command, self.file, self.form].map(|it| it.noting(steps.iter().cloned()));
         Self { command, file, form, sql: self.sql }

@@ -312,7 +312,7 @@ impl Topology {
     }
 
     /// Returns a use of the topic, or `None` if it provably has none.
-    pub fn use_of(&self, topic: &str) -> Option<TopicUse> {
+    pub(crate) fn use_of(&self, topic: &str) -> Option<TopicUse> {
         if let Some(reader) = self.readers(topic).next() {
             return Some(TopicUse::Read(reader.kind, reader.name.clone()));
         }

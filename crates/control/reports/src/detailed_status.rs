@@ -91,7 +91,7 @@ impl ConnectorPart {
 
     /// Returns true if the part runs and does not keep failing. A task that keeps failing is RUNNING
     /// for a moment after each restart.
-    pub fn runs_steadily(&self) -> bool {
+    pub(crate) fn runs_steadily(&self) -> bool {
         self.is(ConnectorState::Running) && self.details.restarts < 2
     }
 }

@@ -16,7 +16,7 @@ use crate::{Engine, Error};
 const DELETED: &str = "__deleted";
 
 /// Number of buckets into which the rows of a table without a key are grouped. Each has a checksum.
-pub(crate) const BUCKETS: u32 = 4096;
+const BUCKETS: u32 = 4096;
 
 /// Number of leading columns whose values identify a row without a key in reports.
 pub(crate) const LABEL_COLUMNS: usize = 8;

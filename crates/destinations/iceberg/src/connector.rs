@@ -40,14 +40,14 @@ impl IcebergSink {
 
     /// Keeps key indexes and unfinished files in `folder` instead of the system's temporary folder.
     #[must_use]
-    pub fn with_cache(self, folder: PathBuf) -> Self {
+    pub(crate) fn with_cache(self, folder: PathBuf) -> Self {
         Self { index_folder: Some(folder.join("iceberg-indexes")), cache: folder, ..self }
     }
 
     /// Ties the tables to the server's cluster, so that a connector of the same name elsewhere cannot
     /// overwrite them. `lookup` returns the cluster's id, and may block.
     #[must_use]
-    pub fn with_cluster(
+    pub(crate) fn with_cluster(
         self,
         lookup: impl Fn() -> Result<String, String> + Send + Sync + 'static,
     ) -> Self {

@@ -20,14 +20,14 @@ use crate::table::scan;
 type Result<T> = std::result::Result<T, ConnectorError>;
 
 /// A catalog, seen with the settings of one sink. Tables are named by their qualified names in the source.
-pub struct Inspector {
+pub(crate) struct Inspector {
     catalog: Arc<dyn Catalog>,
     settings: Settings,
 }
 
 /// The owner and the columns of an Iceberg table.
 #[derive(Clone, Debug)]
-pub struct InspectedTable {
+pub(crate) struct InspectedTable {
     /// The sink connector that created the table, if any.
     pub connector: Option<String>,
     /// The columns in their order.
@@ -36,7 +36,7 @@ pub struct InspectedTable {
 
 /// A column of an [`InspectedTable`].
 #[derive(Clone, Debug)]
-pub struct InspectedColumn {
+pub(crate) struct InspectedColumn {
     /// The column's name in the source.
     pub name: String,
     /// The internal name of the closest PostgreSQL type.
@@ -45,7 +45,7 @@ pub struct InspectedColumn {
 
 /// The progress that a sink has committed to its target.
 #[derive(Clone, Debug, Default)]
-pub struct CommittedState {
+pub(crate) struct CommittedState {
     /// All tables have the effects of the records before this offset.
     pub next_offset: u64,
     /// The id of the cluster whose sink writes the tables.
@@ -59,7 +59,7 @@ impl Inspector {
     ///
     /// # Errors
     /// If a setting is invalid, or a REST catalog cannot be reached.
-    pub fn open(url: &TargetUrl, config: &BTreeMap<String, String>) -> Result<Self> {
+    pub(crate) fn open(url: &TargetUrl, config: &BTreeMap<String, String>) -> Result<Self> {
         Self::open_within(&url.allowed(AllowedPaths::new("", [PathBuf::from("/")])), config)
     }
 
@@ -89,18 +89,18 @@ impl Inspector {
     }
 
     /// Returns true if the sink has a setting of this name.
-    pub fn is_setting(name: &str) -> bool {
+    pub(crate) fn is_setting(name: &str) -> bool {
         settings::definition().keys().iter().any(|key| key.covers(name))
     }
 
     /// Returns the namespace and the name of a source table's copy.
-    pub fn copy_name(&self, source: &str) -> [String; 2] {
+    pub(crate) fn copy_name(&self, source: &str) -> [String; 2] {
         let TableName { namespace, name } = self.settings.table_name(source);
         [namespace, name]
     }
 
     /// Returns the time between the sink's commits.
-    pub const fn commit_interval(&self) -> Duration {
+    pub(crate) const fn commit_interval(&self) -> Duration {
         self.settings.interval
     }
 
@@ -108,7 +108,7 @@ impl Inspector {
     ///
     /// # Errors
     /// If the state table cannot be read.
-    pub fn state(&self) -> Result<CommittedState> {
+    pub(crate) fn state(&self) -> Result<CommittedState> {
         let ledger = Ledger::load(&*self.catalog, &self.settings)?.unwrap_or_default();
         let tables = ledger.tables.iter().filter(|(_, entry)| !entry.is_removed);
         Ok(CommittedState {
@@ -155,7 +155,7 @@ impl Inspector {
     ///
     /// # Errors
     /// If the table's metadata cannot be read.
-    pub fn table(&self, source: &str) -> Result<Option<InspectedTable>> {
+    pub(crate) fn table(&self, source: &str) -> Result<Option<InspectedTable>> {
         self.catalog.peek(&self.settings.table_name(source))?.as_ref().map(describe).transpose()
     }
 
@@ -176,7 +176,7 @@ impl Inspector {
     ///
     /// # Errors
     /// If the table or a column does not exist, or a file cannot be read.
-    pub fn scan(
+    pub(crate) fn scan(
         &self,
         source: &str,
         columns: &[&str],

@@ -44,5 +44,5 @@ pub(crate) use catalog::TargetUrl;
 pub use connector::IcebergSink;
 #[cfg(any(test, feature = "fuzz"))]
 pub use format::fuzz;
-pub use inspect::{CommittedState, InspectedColumn, InspectedTable, Inspector};
+pub(crate) use inspect::{CommittedState, InspectedColumn, InspectedTable, Inspector};
 pub use kind::IcebergKind;

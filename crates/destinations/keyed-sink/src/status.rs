@@ -111,7 +111,7 @@ impl<'a> CopyStatus<'a> {
     }
 
     /// Lists a table among the incomplete ones, for a cause of the sink's own.
-    pub fn add_incomplete(&mut self, table: &'a str) {
+    pub(crate) fn add_incomplete(&mut self, table: &'a str) {
         if !self.incomplete.contains(&table) {
             self.incomplete.push(table);
         }

@@ -13,8 +13,8 @@ pub(crate) const KEYS: &str = "redis.keys";
 pub(crate) const EXPIRE: &str = "redis.expire";
 const URL: &str = "store.url";
 
-pub(crate) const COPY: &str = "copy";
-pub(crate) const INVALIDATE: &str = "invalidate";
+const COPY: &str = "copy";
+const INVALIDATE: &str = "invalidate";
 
 const DEFAULT_TEMPLATE: &str = "{table}:{key}";
 const LONGEST_EXPIRY_DAYS: u64 = 3650;

@@ -11,11 +11,11 @@ use highwater_sink_task::ErrorCodes;
 /// The sink's stable error codes. `highwater explain CODE` describes each one.
 #[expect(missing_docs, reason = "each code has a page in the manual")]
 pub mod code {
-    pub const CONNECTION: &str = "SQL_SINK_CONNECTION";
-    pub const INTERRUPTED: &str = "SQL_SINK_INTERRUPTED";
-    pub const FENCED: &str = "SQL_SINK_FENCED";
+    pub(crate) const CONNECTION: &str = "SQL_SINK_CONNECTION";
+    pub(crate) const INTERRUPTED: &str = "SQL_SINK_INTERRUPTED";
+    pub(crate) const FENCED: &str = "SQL_SINK_FENCED";
     pub const LOGIN: &str = "SQL_SINK_LOGIN_REFUSED";
-    pub const URL_AMBIGUOUS: &str = "SQL_SINK_URL_AMBIGUOUS";
+    pub(crate) const URL_AMBIGUOUS: &str = "SQL_SINK_URL_AMBIGUOUS";
     pub const TABLE: &str = "SQL_SINK_TABLE";
     pub(crate) const RECORD: &str = "SQL_SINK_RECORD";
     pub(super) const POSITION_LOST: &str = "SQL_SINK_POSITION_LOST";

@@ -37,13 +37,6 @@ mod kind;
 mod shared;
 mod write;
 
-/// Gives the tables that Highwater creates in a target the rest of their source's definitions.
-pub mod schema {
-    pub use crate::definitions::{
-        Copier, Omission, Preview, Reason, Selection, SourceTable, Stage,
-    };
-}
-
 pub use connector::SqlSinkConnector;
 pub use error::code;
 pub use kind::SqlKind;

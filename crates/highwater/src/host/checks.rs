@@ -22,7 +22,7 @@ pub(crate) fn space(dir: &Path) -> io::Result<Space> {
 }
 
 /// Measures the fsync latency of a small write in `dir`. Returns the median of five samples.
-pub(crate) fn sync_time(dir: &Path) -> io::Result<Duration> {
+fn sync_time(dir: &Path) -> io::Result<Duration> {
     const TIMES: usize = 5;
     // Unlink the file at once, so that a failure below leaves nothing behind.
     let path = dir.join(format!(".doctor-{}.tmp", std::process::id()));

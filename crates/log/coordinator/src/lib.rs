@@ -21,7 +21,6 @@ pub(crate) use clock::Clock;
 pub use clock::Now;
 pub use coordinator::{Coordinator, CoordinatorConfig, describe_metrics};
 pub use error::CoordinatorError;
-pub use group::classic::GroupState;
 pub use group::classic::member::Caller;
 pub use group::coordinator::GroupCoordinator;
 pub use group::offsets::commits::{StillOpen, TransactionalCommit};

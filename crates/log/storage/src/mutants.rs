@@ -21,7 +21,7 @@ macro_rules! site {
 }
 
 #[cfg(feature = "mutants")]
-pub(crate) fn is_left_out(name: &str) -> bool {
+fn is_left_out(name: &str) -> bool {
     static CHOSEN: std::sync::OnceLock<Option<String>> = std::sync::OnceLock::new();
     CHOSEN.get_or_init(|| std::env::var("HW_MUTANT").ok()).as_deref() == Some(name)
 }

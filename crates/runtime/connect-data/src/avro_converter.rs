@@ -17,7 +17,7 @@ use crate::schema::Schema;
 use crate::value::{SchemaAndValue, Value};
 
 /// The class name of the Avro converter.
-pub const AVRO_CONVERTER: &str = "io.confluent.connect.avro.AvroConverter";
+pub(crate) const AVRO_CONVERTER: &str = "io.confluent.connect.avro.AvroConverter";
 
 pub(crate) const URL: &str = "schema.registry.url";
 const LOGIN_SOURCE: &str = "basic.auth.credentials.source";

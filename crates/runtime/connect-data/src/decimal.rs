@@ -19,7 +19,7 @@ const MAX_TEXT_BYTES: usize = 4096;
 
 impl Decimal {
     /// Returns the unscaled value as Connect encodes it: big-endian two's complement.
-    pub fn unscaled_bytes(&self) -> Vec<u8> {
+    pub(crate) fn unscaled_bytes(&self) -> Vec<u8> {
         self.unscaled.to_signed_bytes_be()
     }
 

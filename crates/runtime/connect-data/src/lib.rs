@@ -43,7 +43,7 @@ mod value;
 
 pub use apicurio::ApicurioConverter;
 pub use avro::AvroSchema;
-pub use avro_converter::{AVRO_CONVERTER, AvroConverter};
+pub use avro_converter::AvroConverter;
 pub use cache::SchemaMemo;
 pub use cloud_events::{CLOUD_EVENTS_CONVERTER, CloudEventsConverter};
 pub use converter::{Converter, converter_keys, converters, idle_options, unknown_options};

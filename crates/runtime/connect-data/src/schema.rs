@@ -50,7 +50,7 @@ impl Type {
     }
 
     /// Returns true if both types are the same variant, ignoring nested schemas.
-    pub fn same_kind(&self, other: &Self) -> bool {
+    pub(crate) fn same_kind(&self, other: &Self) -> bool {
         std::mem::discriminant(self) == std::mem::discriminant(other)
     }
 }
@@ -270,7 +270,7 @@ impl Schema {
 
     /// Returns true if the schemas are equal apart from their defaults, so that a struct of one is
     /// valid for the other.
-    pub fn same_struct(&self, other: &Self) -> bool {
+    pub(crate) fn same_struct(&self, other: &Self) -> bool {
         let a = &self.0;
         let b = &other.0;
         Arc::ptr_eq(a, b)

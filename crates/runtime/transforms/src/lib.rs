@@ -46,5 +46,4 @@ pub use chain::{Chain, TransformError};
 pub use effect::Shape;
 pub use predicate::{PREDICATES, Predicate, predicate_keys};
 pub use record::Record;
-pub use record_part::RecordPart;
 pub use transform::{Applied, Transform};

@@ -7,7 +7,7 @@ use crate::record::Record;
 /// The key or the value of a record, selected by the `$Key` or `$Value` suffix of a transform's
 /// class.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum RecordPart {
+pub(crate) enum RecordPart {
     /// The record's key.
     Key,
     /// The record's value.
@@ -16,7 +16,7 @@ pub enum RecordPart {
 
 impl RecordPart {
     /// Returns this part of the record.
-    pub const fn of(self, record: &Record) -> &SchemaAndValue {
+    pub(crate) const fn of(self, record: &Record) -> &SchemaAndValue {
         match self {
             Self::Key => &record.key,
             Self::Value => &record.value,
@@ -25,7 +25,7 @@ impl RecordPart {
 
     /// Replaces this part of the record.
     #[must_use]
-    pub fn put(self, mut record: Record, new: SchemaAndValue) -> Record {
+    pub(crate) fn put(self, mut record: Record, new: SchemaAndValue) -> Record {
         match self {
             Self::Key => record.key = new,
             Self::Value => record.value = new,

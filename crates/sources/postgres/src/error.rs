@@ -44,17 +44,17 @@ pub mod code {
     /// The configured address belongs to a connection pooler instead of a PostgreSQL server.
     pub(super) const POOLER: &str = "PG_POOLER";
     /// The server refuses a statement.
-    pub const STATEMENT: &str = "PG_STATEMENT_FAILED";
+    pub(crate) const STATEMENT: &str = "PG_STATEMENT_FAILED";
     /// The server version is not supported.
     pub const VERSION: &str = "PG_VERSION";
     /// `wal_level` is not `logical`.
-    pub const WAL_LEVEL: &str = "PG_WAL_LEVEL";
+    pub(crate) const WAL_LEVEL: &str = "PG_WAL_LEVEL";
     /// The server is a standby.
     pub const STANDBY: &str = "PG_STANDBY";
     /// No replication slot is free.
-    pub const SLOTS_FULL: &str = "PG_SLOTS_FULL";
+    pub(crate) const SLOTS_FULL: &str = "PG_SLOTS_FULL";
     /// No WAL sender is free.
-    pub const SENDERS_FULL: &str = "PG_SENDERS_FULL";
+    pub(crate) const SENDERS_FULL: &str = "PG_SENDERS_FULL";
     /// The user lacks a privilege.
     pub const PRIVILEGE: &str = "PG_PRIVILEGE";
     /// Row-level security may hide rows from a snapshot.
@@ -85,7 +85,7 @@ pub mod code {
     /// The server invalidated the slot, for example by removing its WAL.
     pub const SLOT_LOST: &str = "PG_SLOT_LOST";
     /// The slot was invalidated, and nothing shows that the server was not restored.
-    pub const UNPROVEN: &str = "PG_HISTORY_UNPROVEN";
+    pub(crate) const UNPROVEN: &str = "PG_HISTORY_UNPROVEN";
     /// The slot belongs to another plugin.
     pub const SLOT_PLUGIN: &str = "PG_SLOT_PLUGIN";
     /// The slot belongs to another database.
@@ -95,13 +95,13 @@ pub mod code {
     /// A slot exists, but no offset is stored.
     pub const SLOT_FOREIGN: &str = "PG_SLOT_WITHOUT_OFFSET";
     /// The server may remove WAL that the slot needs.
-    pub const SLOT_AT_RISK: &str = "PG_SLOT_AT_RISK";
+    pub(crate) const SLOT_AT_RISK: &str = "PG_SLOT_AT_RISK";
     /// The slot retains a large amount of WAL.
     pub const WAL_HELD: &str = "PG_WAL_HELD";
     /// Slots may retain WAL without limit.
-    pub const WAL_UNLIMITED: &str = "PG_WAL_UNLIMITED";
+    pub(crate) const WAL_UNLIMITED: &str = "PG_WAL_UNLIMITED";
     /// Some tables that the configuration captures are not in the publication.
-    pub const PUBLICATION_DRIFT: &str = "PG_PUBLICATION_DRIFT";
+    pub(crate) const PUBLICATION_DRIFT: &str = "PG_PUBLICATION_DRIFT";
     /// Open transactions block the creation of the slot.
     pub const SLOT_WAITS: &str = "PG_SLOT_WAITS";
     /// The stored position belongs to another server.
@@ -109,9 +109,9 @@ pub mod code {
     /// The server's timeline forked from the stored timeline before the stored position.
     pub const TIMELINE: &str = "PG_TIMELINE_FORKED";
     /// The server's WAL has other transactions than those that were delivered.
-    pub const REWOUND: &str = "PG_HISTORY_REWRITTEN";
+    pub(crate) const REWOUND: &str = "PG_HISTORY_REWRITTEN";
     /// Captured tables were replaced from a dump.
-    pub const RESTORED: &str = "PG_DUMP_RESTORED";
+    pub(crate) const RESTORED: &str = "PG_DUMP_RESTORED";
     /// The server holds committed changes back.
     pub const STALLED: &str = "PG_SOURCE_STALLED";
     /// The stored position is after the end of the server's WAL.
@@ -120,7 +120,7 @@ pub mod code {
     /// the changes in between.
     pub const BEHIND: &str = "PG_POSITION_BEHIND_SLOT";
     /// A partly delivered transaction was resent with different events, or not resent.
-    pub const TRANSACTION: &str = "PG_TRANSACTION_CHANGED";
+    pub(crate) const TRANSACTION: &str = "PG_TRANSACTION_CHANGED";
     /// The replication stream contains a message that this release cannot decode.
     pub const STREAM: &str = "PG_STREAM_UNREADABLE";
     /// A column value cannot be converted to JSON.
@@ -131,7 +131,7 @@ pub mod code {
     /// formats Debezium used, such as `decimal.handling.mode`.
     pub const FORMS: &str = "PG_FORMS_UNSTATED";
     /// A key column has a type that Highwater cannot encode the way Debezium does.
-    pub const KEY_FORM: &str = "PG_KEY_FORM";
+    pub(crate) const KEY_FORM: &str = "PG_KEY_FORM";
     /// A table's topic name is invalid or collides with that of another table.
     pub const TOPIC_NAME: &str = "PG_TOPIC_NAME";
     /// A captured table's contents changed without INSERT, UPDATE or DELETE events, for example
@@ -142,11 +142,11 @@ pub mod code {
     /// A table has no key that identifies its rows in every change.
     pub const KEY: &str = "PG_KEY_UNUSABLE";
     /// The topic that stores the table state is missing records that the stored offset refers to.
-    pub const STATE: &str = "PG_TABLE_STATE_LOST";
+    pub(crate) const STATE: &str = "PG_TABLE_STATE_LOST";
     /// The server invalidates the slot after a short outage of the connector.
-    pub const RETENTION_SHORT: &str = "PG_RETENTION_SHORT";
+    pub(crate) const RETENTION_SHORT: &str = "PG_RETENTION_SHORT";
     /// A failover or standby setting puts the slot at risk.
-    pub const FAILOVER: &str = "PG_FAILOVER_SETUP";
+    pub(crate) const FAILOVER: &str = "PG_FAILOVER_SETUP";
     /// A table was rewritten during its snapshot.
     pub const REWRITTEN: &str = "PG_TABLE_REWRITTEN";
 }

@@ -71,12 +71,12 @@ impl PgTime {
     const EPOCH_US: i64 = 946_684_800_000_000;
 
     /// Returns the microseconds since 1970-01-01 UTC.
-    pub const fn unix_us(self) -> i64 {
+    pub(crate) const fn unix_us(self) -> i64 {
         self.0.saturating_add(Self::EPOCH_US)
     }
 
     /// Converts from microseconds since 1970-01-01 UTC.
-    pub const fn from_unix_us(us: i64) -> Self {
+    pub(crate) const fn from_unix_us(us: i64) -> Self {
         Self(us.saturating_sub(Self::EPOCH_US))
     }
 }
@@ -99,7 +99,7 @@ impl ReplicaIdentity {
     ///
     /// # Errors
     /// For any other letter.
-    pub fn from_letter(letter: u8) -> Result<Self, DecodeError> {
+    pub(crate) fn from_letter(letter: u8) -> Result<Self, DecodeError> {
         match letter {
             b'd' => Ok(Self::Default),
             b'n' => Ok(Self::Nothing),
@@ -166,7 +166,7 @@ pub enum OldTuple {
 
 impl OldTuple {
     /// Returns the row's values.
-    pub const fn tuple(&self) -> &Tuple {
+    pub(crate) const fn tuple(&self) -> &Tuple {
         match self {
             Self::Key(tuple) | Self::Full(tuple) => tuple,
         }

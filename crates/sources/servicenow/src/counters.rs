@@ -5,8 +5,8 @@ use metrics::{Label, counter, describe_counter, describe_gauge, gauge};
 
 use crate::answer::{Answer, Fault};
 
-pub(crate) const REQUESTS: &str = "highwater_servicenow_requests_total";
-pub(crate) const RESPONSE_BYTES: &str = "highwater_servicenow_response_bytes_total";
+const REQUESTS: &str = "highwater_servicenow_requests_total";
+const RESPONSE_BYTES: &str = "highwater_servicenow_response_bytes_total";
 pub(crate) const PARKED: &str = "highwater_servicenow_parked_seconds_total";
 pub(crate) const ROWS: &str = "highwater_servicenow_rows_total";
 pub(crate) const PAGES: &str = "highwater_servicenow_pages_total";

@@ -7,16 +7,16 @@ use highwater_connector::{ConnectorError, ErrorKind, advice, start_over_remedy};
 #[expect(missing_docs, reason = "each code has a page in the manual")]
 pub mod code {
     pub const CONFIG: &str = "SQLSERVER_CONFIG";
-    pub const CONNECTION: &str = "SQLSERVER_CONNECTION";
+    pub(crate) const CONNECTION: &str = "SQLSERVER_CONNECTION";
     pub const LOGIN: &str = "SQLSERVER_LOGIN";
-    pub const PERMISSION: &str = "SQLSERVER_PERMISSION";
-    pub const OUTDATED: &str = "SQLSERVER_OUTDATED";
-    pub const CDC_DISABLED: &str = "SQLSERVER_CDC_DISABLED";
-    pub const CAPTURE_STOPPED: &str = "SQLSERVER_CAPTURE_STOPPED";
+    pub(crate) const PERMISSION: &str = "SQLSERVER_PERMISSION";
+    pub(crate) const OUTDATED: &str = "SQLSERVER_OUTDATED";
+    pub(crate) const CDC_DISABLED: &str = "SQLSERVER_CDC_DISABLED";
+    pub(crate) const CAPTURE_STOPPED: &str = "SQLSERVER_CAPTURE_STOPPED";
     pub const CLEANED: &str = "SQLSERVER_CHANGES_CLEANED";
-    pub const OTHER_DATABASE: &str = "SQLSERVER_OTHER_DATABASE";
+    pub(crate) const OTHER_DATABASE: &str = "SQLSERVER_OTHER_DATABASE";
     pub const OFFSET: &str = "SQLSERVER_OFFSET_UNREADABLE";
-    pub const TABLE_CHANGED: &str = "SQLSERVER_TABLE_CHANGED";
+    pub(crate) const TABLE_CHANGED: &str = "SQLSERVER_TABLE_CHANGED";
     pub const VALUE: &str = "SQLSERVER_VALUE_UNREADABLE";
     pub(crate) const ADVICE: &str = "SQLSERVER_ADVICE";
 }

@@ -57,11 +57,6 @@ impl Verifier {
         self.hash
     }
 
-    /// Returns the PBKDF2 iteration count.
-    pub fn iterations(&self) -> u32 {
-        self.iterations.get()
-    }
-
     /// Returns true if `password` matches. The comparison takes constant time.
     pub(crate) fn accepts(&self, password: &Password) -> bool {
         let (stored_key, _) = keys(self.hash, password, &self.salt, self.iterations);

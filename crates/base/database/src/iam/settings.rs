@@ -94,7 +94,7 @@ impl IamLogin {
     }
 
     /// Returns true if the login's password is a secret access key. Otherwise it is not used.
-    pub fn uses_password(&self) -> bool {
+    pub(crate) fn uses_password(&self) -> bool {
         self.0.contains_key(NAMES.key_id)
     }
 

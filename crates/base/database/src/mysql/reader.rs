@@ -76,7 +76,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads bytes up to a NUL, and skips the NUL.
-    pub fn terminated(&mut self) -> Parsed<&'a [u8]> {
+    pub(crate) fn terminated(&mut self) -> Parsed<&'a [u8]> {
         let text = self.take(self.0.iter().position(|byte| *byte == 0).ok_or(TRUNCATED)?)?;
         self.byte().map(|_| text)
     }

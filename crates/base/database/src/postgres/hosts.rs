@@ -32,7 +32,7 @@ pub struct Host {
 
 impl Host {
     /// Returns `NAME:PORT`, with an IPv6 address in brackets.
-    pub fn with_port(&self) -> String {
+    pub(crate) fn with_port(&self) -> String {
         format!("{}:{}", self.bracketed(), self.port)
     }
 
@@ -209,7 +209,7 @@ impl Login {
     ///
     /// # Errors
     /// If no server is suitable, or one rejects the login.
-    pub async fn find_host(&self) -> Result<Self, LoginError> {
+    pub(crate) async fn find_host(&self) -> Result<Self, LoginError> {
         let HostList { hosts, wanted, .. } = &self.hosts;
         if hosts.len() == 1 && matches!(wanted.as_str(), "" | "any" | "prefer-standby") {
             return Ok(self.clone());

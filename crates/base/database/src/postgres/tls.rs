@@ -54,7 +54,7 @@ impl SslMode {
     }
 
     /// Returns true if the mode forbids unencrypted connections.
-    pub const fn insists(self) -> bool {
+    pub(crate) const fn insists(self) -> bool {
         !matches!(self, Self::Disable | Self::Prefer)
     }
 }

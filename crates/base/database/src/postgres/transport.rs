@@ -174,7 +174,7 @@ impl Transport {
     }
 
     /// Returns true if the connection uses TLS.
-    pub const fn is_encrypted(&self) -> bool {
+    pub(crate) const fn is_encrypted(&self) -> bool {
         self.encrypted
     }
 

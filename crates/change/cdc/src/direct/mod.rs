@@ -162,7 +162,7 @@ impl Ticket {
 
     /// Returns the time for which the sink has made no progress. It is zero once the offer is taken,
     /// and unlimited if the sink runs on another server or waits for baselines.
-    pub fn idle_time(&self) -> Duration {
+    pub(crate) fn idle_time(&self) -> Duration {
         match offers().get(&self.0) {
             None => Duration::ZERO,
             Some(_) if remote_sinks().contains(&self.0.sink) => Duration::MAX,

@@ -85,7 +85,7 @@ impl TopicRegistry {
 
     /// Notes that an earlier run may have written each table in `history` to its default topic,
     /// `prefix.schema.table`. See [`Self::remember`].
-    pub fn remember_all(&mut self, prefix: &str, history: &SchemaHistory) {
+    pub(crate) fn remember_all(&mut self, prefix: &str, history: &SchemaHistory) {
         for table in history.tables() {
             self.remember(table, &default_topic(prefix, table));
         }

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use serde_json::{Map, Value};
 
 /// Maximum number of items in a list.
-pub const MAX_LIST_ITEMS: usize = 1_024;
+pub(crate) const MAX_LIST_ITEMS: usize = 1_024;
 
 /// Returns the items of a JSON array, or None if it is not an array, is empty or is too long.
 pub fn list(value: &Value) -> Option<&Vec<Value>> {

@@ -65,7 +65,7 @@ impl Signals {
 ///
 /// # Errors
 /// When the topic cannot be read.
-pub async fn topic_end(
+pub(crate) async fn topic_end(
     store: &dyn TaskStore,
     topic: &str,
     from: i64,

@@ -14,7 +14,7 @@ const RESERVED: [&str; 7] = ["null", "true", "false", "yes", "no", "on", "off"];
 
 impl PipelineSpec {
     /// Returns the file's text.
-    pub fn to_yaml(&self) -> String {
+    pub(crate) fn to_yaml(&self) -> String {
         let mut lines = vec![format!("name: {}", scalar(self.name())), "source:".to_owned()];
         lines.extend(indented(1, part(&self.source, Vec::new())));
 

@@ -18,7 +18,7 @@ use crate::webhook::WEBHOOK_MODE;
 
 pub(crate) const COMPRESSION: &str = "producer.override.compression.type";
 pub(crate) const CODEC: &str = "zstd";
-pub(crate) const READ_ORDER: &str = "snapshot.read.order";
+const READ_ORDER: &str = "snapshot.read.order";
 
 /// The common name of the setting with which a source omits the values that an update leaves alone.
 pub(crate) const UNCHANGED_VALUES: &str = "unchanged.values.mode";

@@ -78,7 +78,7 @@ impl Consent {
 
     /// Rejects a pipeline that lacks an earlier rule, or whose earlier rules are unknown, unless that
     /// is admitted.
-    pub(super) fn admit_rules(self, api: &dyn Server, forgotten: &Forgotten) -> Result<()> {
+    fn admit_rules(self, api: &dyn Server, forgotten: &Forgotten) -> Result<()> {
         let (what, remedy) = match forgotten {
             Forgotten { is_known: false, .. } => (
                 "no copy has a record of the lost pipeline's exclusions and masks, so this could \

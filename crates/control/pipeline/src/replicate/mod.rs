@@ -95,7 +95,7 @@ impl Replication {
 
     /// Returns the selected tables and columns that the copy to be overwritten lacks. They are known
     /// after [`Self::check`].
-    pub fn missing_from_copy(&self) -> &[String] {
+    pub(crate) fn missing_from_copy(&self) -> &[String] {
         &self.draft().missing_from_copy
     }
 

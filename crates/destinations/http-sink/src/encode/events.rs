@@ -76,7 +76,7 @@ impl MissedChanges {
     }
 
     /// Warns if a first snapshot has taken the place of changes that `selects` may accept.
-    pub(super) fn note_merged(
+    fn note_merged(
         &mut self,
         (record, change): (&LogRecord, &ChangeEvent<'_>),
         selects: impl Fn(&ChangeEvent<'_>) -> bool,

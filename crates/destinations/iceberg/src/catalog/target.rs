@@ -286,11 +286,7 @@ pub(super) fn url(config: &Config, key: &str) -> Result<Option<String>, Problem>
     config.given(key).map(base_url).transpose().map_err(|why| Problem::new(key, why))
 }
 
-pub(super) fn allowed_url(
-    config: &Config,
-    key: &str,
-    allowed: &Allowed,
-) -> Result<Option<String>, Problem> {
+fn allowed_url(config: &Config, key: &str, allowed: &Allowed) -> Result<Option<String>, Problem> {
     url(config, key)?.map(|url| check_allowed(key, &url, allowed).map(|()| url)).transpose()
 }
 

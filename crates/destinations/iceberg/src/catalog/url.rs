@@ -42,7 +42,7 @@ const REST_PARAMETERS: &[(&str, &str)] = &[
 
 /// A parsed `iceberg:` URL. It contains no secrets.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct TargetUrl {
+pub(crate) struct TargetUrl {
     /// The sink's settings for this target.
     pub settings: BTreeMap<String, String>,
     /// The folders that the server must allow.
@@ -53,7 +53,7 @@ pub struct TargetUrl {
 
 /// A secret setting that the command line takes from its environment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct EnvironmentSetting {
+pub(crate) struct EnvironmentSetting {
     /// The name of the sink's setting.
     pub key: &'static str,
     /// The name of the environment variable.
@@ -65,7 +65,7 @@ impl TargetUrl {
     ///
     /// # Errors
     /// The message describes the expected form, and never quotes the URL.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let rest = text.strip_prefix("iceberg:").filter(|rest| !rest.is_empty()).ok_or(FORMS)?;
         let (address, query) = rest.split_once('?').unwrap_or((rest, ""));
         let mut target = Self::default();
@@ -135,13 +135,13 @@ impl TargetUrl {
     }
 
     /// Returns the folder that readers open, or `None` if a REST catalog chooses it.
-    pub fn table_location(&self, namespace: &str, table: &str) -> Option<String> {
+    pub(crate) fn table_location(&self, namespace: &str, table: &str) -> Option<String> {
         let warehouse = self.get(WAREHOUSE).filter(|_| self.get(CATALOG_URI).is_none())?;
         Some(TableName::new(namespace, table).folder(warehouse))
     }
 
     /// Returns the name that a namespace or a table has in the target.
-    pub fn stored_name(name: &str) -> String {
+    pub(crate) fn stored_name(name: &str) -> String {
         escape(name)
     }
 
@@ -156,7 +156,7 @@ impl TargetUrl {
     }
 
     /// Returns the secrets that apply to this target.
-    pub fn environment(&self) -> Vec<EnvironmentSetting> {
+    pub(crate) fn environment(&self) -> Vec<EnvironmentSetting> {
         let mut settings = Vec::new();
         let mut add = |key, variable| settings.push(EnvironmentSetting { key, variable });
         if !self.urls.is_empty() && ROLE_KEYS.iter().all(|key| self.get(key).is_none()) {

@@ -12,7 +12,7 @@ use crate::settings::{NAMESPACE, REPLACED_CLUSTER, SOURCE_SCHEMA, STATE_NAMESPAC
 pub(super) type Result<T, E = ConnectorError> = std::result::Result<T, E>;
 
 pub(super) const RECORD: &str = "ICEBERG_RECORD";
-pub(super) const TAKEN: &str = "ICEBERG_TABLE_TAKEN";
+const TAKEN: &str = "ICEBERG_TABLE_TAKEN";
 pub(super) const NOT_A_TRAIL: &str = "ICEBERG_NOT_A_TRAIL";
 const INTERRUPTED: &str = "ICEBERG_INTERRUPTED";
 const POSITION_LOST: &str = "ICEBERG_POSITION_LOST";

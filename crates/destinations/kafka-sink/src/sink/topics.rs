@@ -82,7 +82,7 @@ impl TopicSet {
         }
     }
 
-    pub(super) fn forget_where(&mut self, is_wanted: impl Fn(&str, &TopicState) -> bool) {
+    fn forget_where(&mut self, is_wanted: impl Fn(&str, &TopicState) -> bool) {
         for (topic, _) in self.states.extract_if(.., |topic, state| is_wanted(topic, state)) {
             self.open.remove(topic.as_str());
             self.changed.insert(topic);

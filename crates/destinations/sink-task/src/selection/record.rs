@@ -27,7 +27,7 @@ pub(super) fn hidden_key<'a>(
 
 /// Returns the statement that caused a change, if its source includes it. It can quote any table's
 /// values.
-pub(super) fn statement_of(value: &[u8]) -> Option<&RawValue> {
+fn statement_of(value: &[u8]) -> Option<&RawValue> {
     #[derive(Deserialize)]
     struct QueryEnvelope<'a> {
         #[serde(borrow)]

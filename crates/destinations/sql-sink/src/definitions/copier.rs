@@ -45,7 +45,7 @@ const ROUNDS: usize = 5;
 /// The stage of a replication pipeline at which the remaining indexes, constraints and other
 /// objects are created in the target.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Stage {
+pub(crate) enum Stage {
     /// The initial snapshot has been copied to the target, and the sink is still applying changes.
     CaughtUp,
     /// The cut-over: the sink has stopped. New triggers and foreign keys in the target can no
@@ -55,7 +55,7 @@ pub enum Stage {
 
 /// A table of the source.
 #[derive(Clone, Debug)]
-pub struct SourceTable {
+pub(crate) struct SourceTable {
     /// The schema, or in MySQL the database.
     pub schema: String,
     /// The table's name, without its schema.
@@ -65,7 +65,7 @@ pub struct SourceTable {
 /// The database, tables and column rules that a pipeline's source connector captures. They
 /// determine the schema to create in the target.
 #[derive(Clone, Debug, Default)]
-pub struct Selection {
+pub(crate) struct Selection {
     /// The name of the source database.
     pub database: String,
     /// The replicated tables. A partition is represented by its topmost partitioned table.
@@ -79,7 +79,7 @@ pub struct Selection {
 
 /// The statements that a new pipeline would run, and the objects that it would leave out.
 #[derive(Clone, Debug)]
-pub struct Preview {
+pub(crate) struct Preview {
     /// The statements, as a script. It is empty if the target has every table already.
     pub sql: String,
     /// The source objects, such as views or indexes, that would not be created in the target.
@@ -88,7 +88,7 @@ pub struct Preview {
 
 /// Creates the source's tables, indexes and other objects in the target database of one replication
 /// pipeline.
-pub struct Copier {
+pub(crate) struct Copier {
     settings: Settings,
     topic: String,
     /// The value of [`ROLE_MAP`].
@@ -112,7 +112,7 @@ impl Copier {
     ///
     /// # Errors
     /// If the configuration is invalid.
-    pub fn new(
+    pub(crate) fn new(
         config: &BTreeMap<String, String>,
         selection: Selection,
     ) -> Result<Self, ConnectorError> {
@@ -308,7 +308,7 @@ impl Copier {
     ///
     /// # Errors
     /// If a catalog cannot be read.
-    pub async fn preview(&self) -> Result<Preview, ConnectorError> {
+    pub(crate) async fn preview(&self) -> Result<Preview, ConnectorError> {
         let script = self.script().await?;
         Ok(Preview { sql: script.text(self.settings.engine()), omissions: script.all_omissions() })
     }
@@ -319,7 +319,7 @@ impl Copier {
     /// # Errors
     /// If a catalog cannot be read, or the connection to the target is lost. A statement that the
     /// target rejects is reported as an omission instead.
-    pub async fn prepare(&self) -> Result<Preview, ConnectorError> {
+    pub(crate) async fn prepare(&self) -> Result<Preview, ConnectorError> {
         let mut target = Target::connect(&self.settings).await?;
         let mut runner = DdlRunner::new(&mut target, &self.settings);
         runner.lock(true).await?;
@@ -365,7 +365,7 @@ impl Copier {
     /// # Errors
     ///
     /// If the target cannot be queried.
-    pub async fn search_path_statement(&self) -> Result<Option<String>, ConnectorError> {
+    pub(crate) async fn search_path_statement(&self) -> Result<Option<String>, ConnectorError> {
         // The schema is added at the end, because the first one has the sink's own tables.
         let sql = format!(
             "SELECT format('ALTER DATABASE %I SET search_path = %s, %I', current_database(),
@@ -392,7 +392,7 @@ impl Copier {
     ///
     /// # Errors
     /// If a catalog cannot be read, or the connection to the target is lost.
-    pub async fn finish(&self, stage: Stage) -> Result<Vec<Omission>, ConnectorError> {
+    pub(crate) async fn finish(&self, stage: Stage) -> Result<Vec<Omission>, ConnectorError> {
         let mut target = Target::connect(&self.settings).await?;
         let mut runner = DdlRunner::new(&mut target, &self.settings);
         runner.lock(true).await?;

@@ -56,7 +56,7 @@ pub(crate) use self::copier::ShapedObjects;
 pub(crate) use self::copier::{Copier, Selection, SourceTable, Stage};
 pub(crate) use self::follower::{CheckOccasion, FollowedTrail, Follower};
 use self::model::DefinitionCatalog;
-pub use self::model::{Omission, Reason};
+pub(crate) use self::model::{Omission, Reason};
 pub(crate) use self::obstacles::Obstacles;
 use self::reader::{CatalogSession, unreadable_catalog};
 pub(crate) use self::runner::define;

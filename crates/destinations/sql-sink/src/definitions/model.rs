@@ -298,7 +298,7 @@ pub(super) struct OtherObject {
 
 /// The reason that an object of the source is missing in the target.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Reason {
+pub(crate) enum Reason {
     /// The object is copied only with `schema.copy=full`.
     NeedsFull,
     /// The object is not created until the cut-over, because it would interfere with the sink's
@@ -315,7 +315,7 @@ pub enum Reason {
 
 /// A source object, such as a view or an index, that is not created in the target.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Omission {
+pub(crate) struct Omission {
     /// The reason that the object is not created in the target.
     pub reason: Reason,
     /// The kind of object, such as `view`.

@@ -11,7 +11,7 @@ use crate::{LogError, Origin};
 
 /// Maximum number of producers tracked per partition. A limit is needed because a client can use
 /// arbitrarily many ids.
-pub(super) const MAX_TRACKED_PRODUCERS: usize = 100_000;
+const MAX_TRACKED_PRODUCERS: usize = 100_000;
 
 /// Number of producers evicted when the limit is reached.
 const EVICTION_BATCH: usize = MAX_TRACKED_PRODUCERS / 10;

@@ -70,7 +70,7 @@ impl Advice {
         Self::of_step(text.to_string(), StepKind::Sql)
     }
 
-    pub(super) fn of_step(text: String, kind: StepKind) -> Self {
+    fn of_step(text: String, kind: StepKind) -> Self {
         Self::new(text.clone(), [AdviceStep { text, kind }])
     }
 

@@ -25,7 +25,7 @@ pub(crate) fn misnamed(topic: &str) -> Option<String> {
 
 /// Returns the reason why `topic` is not a valid topic name. The text is meant to follow the key's
 /// name in a message.
-pub(crate) fn invalid_name_reason(topic: &str) -> Option<String> {
+fn invalid_name_reason(topic: &str) -> Option<String> {
     (!is_topic_name(topic)).then(|| {
         format!("results in {topic:?}, which is not a valid topic name: {TOPIC_NAME_RULE}")
     })

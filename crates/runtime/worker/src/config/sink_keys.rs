@@ -324,7 +324,7 @@ fn consumer(
 }
 
 /// Returns the default consumer group of a sink connector.
-pub(crate) fn sink_group(connector: &str) -> String {
+fn sink_group(connector: &str) -> String {
     format!("connect-{connector}")
 }
 

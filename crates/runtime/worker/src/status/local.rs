@@ -366,7 +366,7 @@ impl Status {
 }
 
 /// Returns each table's `table` and `reason` as JSON.
-pub(crate) fn stale_json(tables: &[StaleTable]) -> Value {
+fn stale_json(tables: &[StaleTable]) -> Value {
     tables.iter().map(|stale| json!({ "table": stale.table, "reason": stale.reason })).collect()
 }
 

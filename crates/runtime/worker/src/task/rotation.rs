@@ -67,7 +67,7 @@ impl UsedSecrets {
 
     /// Returns true if a secret or a TLS file has changed since the last run. The same secrets are never
     /// tried twice, which could lock an account (rule R8).
-    pub(super) async fn are_replaced(&self, plan: &TaskPlan, worker: &WorkerConfig) -> bool {
+    async fn are_replaced(&self, plan: &TaskPlan, worker: &WorkerConfig) -> bool {
         let Ok(fresh) = Box::pin(plan.fresh(worker)).await else { return false };
         let current = Credentials::read(&fresh, worker).await;
         *self.0.lock() != Some(current)

@@ -72,7 +72,7 @@ pub trait Loggers: Send + Sync {
 
 /// The implementation for a program without adjustable loggers.
 #[derive(Debug)]
-pub struct NoLoggers;
+pub(crate) struct NoLoggers;
 
 impl Loggers for NoLoggers {
     fn all(&self) -> BTreeMap<String, Logger> {

@@ -57,7 +57,7 @@ impl CodeTable {
 impl Charset {
     /// Returns the decoder for the character set `name`, or `None` if decoding needs a conversion
     /// table from the server.
-    pub(crate) fn built_in(name: &str) -> Option<Self> {
+    fn built_in(name: &str) -> Option<Self> {
         Some(match name {
             "" | "binary" | "utf8mb3" | "utf8mb4" => Self::Utf8,
             "utf16" | "ucs2" => Self::Utf16(u16::from_be_bytes),

@@ -125,7 +125,7 @@ impl Emission {
     ///
     /// # Errors
     /// Fails if the change cannot be read.
-    pub fn upcoming(&mut self) -> Result<Option<&mut Change>, OracleError> {
+    pub(crate) fn upcoming(&mut self) -> Result<Option<&mut Change>, OracleError> {
         self.upcoming = self.next()?;
         Ok(self.upcoming.as_mut().filter(|_| self.index >= self.skip))
     }

@@ -47,7 +47,7 @@ pub use output::{DebeziumSettings, Delivery, OnDecodeError, Output, OversizedLob
 pub(crate) use position_text::{ordered, place};
 pub(crate) use snapshot_record::literal as redo_literal;
 pub(crate) use snapshot_record::{ReplacedChange, SnapshotStart};
-pub use snapshot_record::{SnapshotRow, SnapshotTable};
+pub(crate) use snapshot_record::{SnapshotRow, SnapshotTable};
 pub use split::SplitLimits;
 pub use template::Template;
 pub use topic_names::{OwnTopics, TableTopics, TopicNames};

@@ -176,7 +176,7 @@ impl Delivery {
     }
 
     /// Returns the connector's internal topics.
-    pub const fn own_topics(&self) -> &OwnTopics {
+    pub(crate) const fn own_topics(&self) -> &OwnTopics {
         self.output.topics.own()
     }
 

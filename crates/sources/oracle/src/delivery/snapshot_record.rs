@@ -34,7 +34,7 @@ use crate::{
 
 /// Fields shared by all records of a table's snapshot.
 #[derive(Clone, Copy, Debug)]
-pub struct SnapshotTable<'a> {
+pub(crate) struct SnapshotTable<'a> {
     /// The table that the snapshot reads.
     pub table: &'a Arc<TableName>,
     /// The table's layout version.
@@ -47,7 +47,7 @@ pub struct SnapshotTable<'a> {
 
 /// A row of a snapshot.
 #[derive(Clone, Debug)]
-pub struct SnapshotRow<'a> {
+pub(crate) struct SnapshotRow<'a> {
     /// The columns that were read.
     pub columns: &'a [ColumnLayout],
     /// One value per column.
@@ -172,7 +172,7 @@ impl Delivery {
     ///
     /// # Errors
     /// Fails if a value cannot be decoded or the table has no topic.
-    pub fn snapshot_row(
+    pub(crate) fn snapshot_row(
         &mut self,
         (table, row): (&SnapshotTable<'_>, SnapshotRow<'_>),
         index: u64,
@@ -206,7 +206,7 @@ impl Delivery {
     ///
     /// # Errors
     /// Fails if the table version is unknown.
-    pub fn snapshot_edge(
+    pub(crate) fn snapshot_edge(
         &mut self,
         (table, edge): (&SnapshotTable<'_>, SnapshotEdge),
         index: u64,

@@ -103,7 +103,7 @@ impl TopicNames {
     }
 
     /// Whether each table has a topic of its own.
-    pub const fn are_per_table(&self) -> bool {
+    pub(crate) const fn are_per_table(&self) -> bool {
         matches!(self.tables, TableTopics::PerTable(_))
     }
 

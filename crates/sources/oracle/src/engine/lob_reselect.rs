@@ -220,7 +220,7 @@ impl Reselector {
 
     /// Reads the columns that an insert lacks because it was made from an update. Consumers have
     /// deleted the row, so they cannot keep its unchanged values.
-    pub(super) fn complete_insert(
+    fn complete_insert(
         &self,
         database: &mut impl Queries,
         layouts: &Layouts,

@@ -27,7 +27,7 @@ impl<O: RecordOutput> Engine<O> {
     }
 
     /// Reports the outcome of a dictionary build.
-    pub fn say_build(&mut self, outcome: &Result<(), SessionError>) {
+    pub(crate) fn say_build(&mut self, outcome: &Result<(), SessionError>) {
         let details = match outcome {
             Ok(()) => vec![("outcome", "built".to_owned())],
             Err(error) => vec![("outcome", "failed".to_owned()), ("message", error.to_string())],

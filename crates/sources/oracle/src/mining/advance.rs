@@ -23,7 +23,7 @@ enum Unread {
 /// must be read again, but it may arrive only several queries later. Queries therefore include that
 /// address until a row of the thread has been applied.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Advance {
+pub(crate) struct Advance {
     cursor: Cursor,
     unread: Unread,
 }
@@ -31,7 +31,7 @@ pub struct Advance {
 impl Advance {
     /// Resumes at a cursor after a restart. In every thread, the row at the cursor's redo address
     /// is read again.
-    pub fn resume(cursor: Cursor) -> Self {
+    pub(crate) fn resume(cursor: Cursor) -> Self {
         let unread = match &cursor.marks {
             Marks::None => Unread::Threads(BTreeSet::new()),
             Marks::AnyThread(_) => Unread::Any,
@@ -41,12 +41,12 @@ impl Advance {
     }
 
     /// Returns the cursor up to which redo has been read.
-    pub const fn cursor(&self) -> &Cursor {
+    pub(crate) const fn cursor(&self) -> &Cursor {
         &self.cursor
     }
 
     /// Returns the redo addresses that the next query uses as lower bounds, per thread.
-    pub fn row_marks(&self) -> Vec<RowMark> {
+    pub(crate) fn row_marks(&self) -> Vec<RowMark> {
         match &self.cursor.marks {
             Marks::None => Vec::new(),
             Marks::AnyThread(address) => {
@@ -71,7 +71,7 @@ impl Advance {
     ///
     /// Returns false for a row without an address. Such rows only begin and end transactions, and
     /// applying them twice is harmless.
-    pub fn is_applied(&self, at: &RedoPoint) -> bool {
+    pub(crate) fn is_applied(&self, at: &RedoPoint) -> bool {
         let Some(address) = at.address else {
             return rule!("zero_address.read_again", false => at.scn < self.cursor.scn);
         };
@@ -97,7 +97,7 @@ impl Advance {
     /// Advances the cursor's redo address in a thread for an applied row. The cursor keeps the
     /// greatest address, not the last one, because LogMiner may return the pieces of a row after
     /// other rows.
-    pub fn apply(&mut self, at: &RedoPoint) {
+    pub(crate) fn apply(&mut self, at: &RedoPoint) {
         let Some(address) = at.address else { return };
         if let Unread::Threads(unread) = &mut self.unread {
             unread.remove(&at.thread);
@@ -109,7 +109,7 @@ impl Advance {
 
     /// Skips a redo row that lies before the point where capture starts. The cursor moves just past
     /// the row's address, so that a restart does not read the row.
-    pub fn pass(&mut self, at: &RedoPoint) {
+    pub(crate) fn pass(&mut self, at: &RedoPoint) {
         let Some(address) = at.address else { return };
         self.raise(at.thread, RedoAddress { ssn: address.ssn.saturating_add(1), ..address });
     }
@@ -131,7 +131,7 @@ impl Advance {
     /// Logs that end at or below `end` are finished, so the cursor's redo address in each thread
     /// moves to the start of the thread's next log. Idle threads get an address too. Without one,
     /// their rows would be selected by SCN, and a row that reaches the log late would be lost.
-    pub fn complete(&mut self, end: Scn, logs: &[RedoLog]) {
+    pub(crate) fn complete(&mut self, end: Scn, logs: &[RedoLog]) {
         self.cursor.scn = self.cursor.scn.max(end);
         let threads: BTreeSet<_> = logs.iter().map(|log| log.thread).collect();
         for thread in threads {

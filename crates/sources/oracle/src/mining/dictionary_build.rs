@@ -19,7 +19,7 @@ use super::settings::CaptureMode;
 /// # Errors
 /// Fails with CDC-6001 if there is no such build, or a log between the build and the step's end is
 /// missing.
-pub fn logs_with_dictionary(
+pub(crate) fn logs_with_dictionary(
     listed: &[RedoLog],
     plan: &Plan,
     threads: &[ThreadState],
@@ -73,19 +73,19 @@ fn unavailable(what: &str) -> OracleError {
 
 /// Returns the CDC-6001 error for `cdc.mining.mode=range`. In that mode the database selects the
 /// logs, so the connector cannot add the logs that contain a dictionary.
-pub fn unavailable_in_range_mode() -> OracleError {
+pub(crate) fn unavailable_in_range_mode() -> OracleError {
     unavailable(
         "a session in a pluggable database cannot read a dictionary from the redo logs (ORA-01371)",
     )
 }
 
 /// Returns CDC-6001 for rows that even the dictionary in the redo cannot decode.
-pub fn still_generic(table: &str) -> OracleError {
+pub(crate) fn still_generic(table: &str) -> OracleError {
     unavailable(&format!("the dictionary in the redo logs does not contain the columns of {table}"))
 }
 
 /// Returns CDC-6001 for a row whose table is missing even from the dictionary in the redo.
-pub fn still_unnamed(row: &RedoRow) -> OracleError {
+pub(crate) fn still_unnamed(row: &RedoRow) -> OracleError {
     unavailable(&format!(
         "the dictionary in the redo logs has no table for object {} in container {}, which has a row at SCN {}",
         row.object.number, row.object.container, row.at.scn

@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// The ID of the only database object that the tests capture.
-pub(crate) const OBJECT: ObjectId = ObjectId { container: 0, number: 77 };
+const OBJECT: ObjectId = ObjectId { container: 0, number: 77 };
 
 pub(crate) fn transaction(number: u32) -> TransactionKey {
     TransactionKey { container: 0, xid: Xid { usn: 1, slot: number, sequence: number } }

@@ -16,7 +16,7 @@ use super::start_floor::StartFloor;
 
 /// The starting point of capture when no position is stored.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct FirstStart {
+pub(crate) struct FirstStart {
     /// The cursor at which mining begins.
     pub cursor: Cursor,
     /// The SCN from which commits are captured, with the transactions that were open at that SCN.
@@ -41,7 +41,7 @@ impl FirstStart {
     /// # Errors
     /// Fails with CDC-5001 if `cdc.start.scn` is ahead of the database, with CDC-2002 if redo back
     /// to the oldest open transaction is gone, or with the session's error.
-    pub fn take(
+    pub(crate) fn take(
         session: &mut dyn Session,
         settings: &MiningSettings,
         topology: &Topology,

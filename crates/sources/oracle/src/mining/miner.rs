@@ -48,7 +48,7 @@ enum ScanFor {
 
 /// The starting point of mining.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct MiningFrom {
+pub(crate) struct MiningFrom {
     /// The cursor up to which redo has already been read.
     pub cursor: Cursor,
     /// Selects which rows below the connector's initial start SCN are kept. Those rows are mined
@@ -60,13 +60,13 @@ pub struct MiningFrom {
 
 /// An iterator over the keys of the buffered open transactions. Some redo rows have an incomplete
 /// transaction ID, and are matched to one of these transactions by undo slot.
-pub type OpenKeys<'a> = &'a mut dyn Iterator<Item = TransactionKey>;
+pub(crate) type OpenKeys<'a> = &'a mut dyn Iterator<Item = TransactionKey>;
 
 /// Reads redo in steps, each of which is one LogMiner query over an SCN range. A step is read
 /// completely and then applied by the caller, and only then does the cursor move. After a failed
 /// read, the same rows are therefore read again.
 #[derive(Debug)]
-pub struct Miner {
+pub(crate) struct Miner {
     settings: MiningSettings,
     topology: Topology,
     objects: CapturedObjects,
@@ -113,7 +113,7 @@ impl Miner {
     ///
     /// # Errors
     /// Fails with CDC-5001 if the database cannot be captured; see [`MiningError`].
-    pub fn new(
+    pub(crate) fn new(
         session: &mut dyn Session,
         settings: MiningSettings,
         filter: TableFilter,
@@ -152,22 +152,22 @@ impl Miner {
     }
 
     /// Returns the cursor up to which redo has been read and applied.
-    pub const fn cursor(&self) -> &Cursor {
+    pub(crate) const fn cursor(&self) -> &Cursor {
         self.at.cursor()
     }
 
     /// Returns true if the last step reached the end of the redo that was readable when it began.
-    pub fn is_caught_up(&self) -> bool {
+    pub(crate) fn is_caught_up(&self) -> bool {
         self.cursor().scn >= self.redo_end
     }
 
     /// Returns the properties of the mined database.
-    pub const fn topology(&self) -> &Topology {
+    pub(crate) const fn topology(&self) -> &Topology {
         &self.topology
     }
 
     /// Returns the captured objects and their tables. They do not change while a step is applied.
-    pub const fn objects(&self) -> &CapturedObjects {
+    pub(crate) const fn objects(&self) -> &CapturedObjects {
         &self.objects
     }
 
@@ -176,7 +176,7 @@ impl Miner {
     }
 
     /// Returns the tables added and removed since the previous call.
-    pub fn take_table_changes(&mut self) -> TableChanges {
+    pub(crate) fn take_table_changes(&mut self) -> TableChanges {
         std::mem::take(&mut self.changes)
     }
 
@@ -204,7 +204,7 @@ impl Miner {
     }
 
     /// Prevents steps from reading at or beyond `until`. [`Scn::MAX`] removes the limit.
-    pub const fn limit(&mut self, until: Scn) {
+    pub(crate) const fn limit(&mut self, until: Scn) {
         self.limit = until;
     }
 
@@ -213,7 +213,7 @@ impl Miner {
     /// # Errors
     /// Returns [`MiningError::Stop`], or a session error if the connection is lost. In that case,
     /// call [`Miner::reconnect`] and repeat the step.
-    pub fn step(
+    pub(crate) fn step(
         &mut self,
         session: &mut dyn Session,
         open: OpenKeys<'_>,
@@ -440,7 +440,7 @@ impl Miner {
 
     /// Updates the captured objects from a listing of the data dictionary. `listed_before` is an SCN from
     /// after the listing was read. `ddl` is the DDL row that prompted the listing, if any.
-    pub fn take_objects(
+    pub(crate) fn take_objects(
         &mut self,
         (listed, listed_before): (Vec<TableObject>, Scn),
         ddl: Option<&RedoRow>,
@@ -561,7 +561,7 @@ impl Miner {
     /// # Errors
     /// Fails with CDC-6001 if there is no such dictionary or it cannot decode the rows either.
     /// Otherwise fails like [`Miner::step`].
-    pub fn replay(
+    pub(crate) fn replay(
         &mut self,
         session: &mut dyn Session,
         open: OpenKeys<'_>,
@@ -588,7 +588,7 @@ impl Miner {
     }
 
     /// Moves the cursor past a step that has been applied.
-    pub fn applied(&mut self, step: StagedStep) {
+    pub(crate) fn applied(&mut self, step: StagedStep) {
         self.at = step.after;
         self.positional.advance(self.at.cursor().scn);
         self.renames.advance(self.at.cursor().scn);
@@ -604,7 +604,7 @@ impl Miner {
     ///
     /// # Errors
     /// Fails with CDC-5001 for a different database or incarnation; see [`MiningError`].
-    pub fn reconnect(&mut self, session: &mut dyn Session) -> Result<(), MiningError> {
+    pub(crate) fn reconnect(&mut self, session: &mut dyn Session) -> Result<(), MiningError> {
         self.try_reconnect(session).map_err(|error| match error {
             MiningError::Session(SessionError { class: ErrorClass::StepRetry, .. }) => error,
             other => other.settle(),

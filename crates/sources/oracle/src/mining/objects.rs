@@ -18,7 +18,7 @@ const ROOT: u32 = 1;
 
 /// Changes to the set of captured tables.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct TableChanges {
+pub(crate) struct TableChanges {
     /// Tables that are now captured.
     pub added: Vec<TableName>,
     /// Tables that are no longer captured.
@@ -36,7 +36,7 @@ pub struct TableChanges {
 /// redo rows have no table name. Its table is then found with a dictionary stored in the redo. If
 /// there is none, later DDL statements may show that the table is not captured.
 #[derive(Clone, Debug, Default)]
-pub struct CapturedObjects {
+pub(crate) struct CapturedObjects {
     filter: TableFilter,
     tables: BTreeMap<ObjectId, Arc<TableName>>,
     /// The captured object of each data object number that differs from its own. Former numbers
@@ -54,7 +54,7 @@ pub struct CapturedObjects {
 impl CapturedObjects {
     /// Creates an empty map of captured objects. Call [`CapturedObjects::refresh`] to fill it from
     /// the data dictionary.
-    pub const fn new(filter: TableFilter) -> Self {
+    pub(crate) const fn new(filter: TableFilter) -> Self {
         Self {
             filter,
             tables: BTreeMap::new(),
@@ -71,19 +71,19 @@ impl CapturedObjects {
     ///
     /// A lookup misses objects that were already dropped. Rows of unknown objects below `lookup_scn` may
     /// therefore belong to captured tables.
-    pub const fn may_have_missed(&mut self, lookup_scn: Scn) {
+    pub(crate) const fn may_have_missed(&mut self, lookup_scn: Scn) {
         self.lookup_scn = lookup_scn;
     }
 
     /// Returns the SCN below which redo rows of unknown, dropped objects may belong to a captured
     /// table. From this SCN on, the object IDs of all captured tables are known.
-    pub const fn unnamed_until(&self) -> Scn {
+    pub(crate) const fn unnamed_until(&self) -> Scn {
         self.lookup_scn
     }
 
     /// Returns true if a redo row has an unknown object ID and no table name, but may still belong
     /// to a captured table.
-    pub fn is_unnamed(&self, row: &RedoRow) -> bool {
+    pub(crate) fn is_unnamed(&self, row: &RedoRow) -> bool {
         is_of_table(row.operation)
             && rule!("objects.unnamed", row.at.scn < self.lookup_scn => false)
             && !self.tables.contains_key(&row.object)
@@ -128,13 +128,13 @@ impl CapturedObjects {
     }
 
     /// Returns true if a row belongs to a captured table, judged by its object or its table name.
-    pub fn is_captured(&self, row: &RedoRow) -> bool {
+    pub(crate) fn is_captured(&self, row: &RedoRow) -> bool {
         self.tables.contains_key(&row.object)
             || named_table(row).is_some_and(|table| self.filter.captures(&table))
     }
 
     /// Returns true if the object is known to be captured.
-    pub fn holds(&self, object: ObjectId) -> bool {
+    pub(crate) fn holds(&self, object: ObjectId) -> bool {
         self.tables.contains_key(&object)
     }
 
@@ -145,7 +145,7 @@ impl CapturedObjects {
 
     /// Returns true if a DDL statement may have added database objects to a captured table. Returns
     /// false for the frequent case of creating or dropping an uncaptured table.
-    pub fn may_gain_by(&self, ddl: &RedoRow) -> bool {
+    pub(crate) fn may_gain_by(&self, ddl: &RedoRow) -> bool {
         let class = classify(ddl.sql_redo.as_deref().unwrap_or_default());
         if class == DdlClass::Truncate {
             return false;
@@ -156,7 +156,11 @@ impl CapturedObjects {
 
     /// Updates the object IDs of the captured tables from `listed`, the data dictionary's current
     /// contents. `cause` is the table whose DDL statement triggered the update, if any.
-    pub fn refresh(&mut self, listed: Vec<TableObject>, cause: Option<&TableName>) -> TableChanges {
+    pub(crate) fn refresh(
+        &mut self,
+        listed: Vec<TableObject>,
+        cause: Option<&TableName>,
+    ) -> TableChanges {
         let before = self.names();
         let listed: BTreeMap<ObjectId, TableName> =
             listed.into_iter().map(|object| (object.id, object.table)).collect();
@@ -248,17 +252,17 @@ impl CapturedObjects {
     }
 
     /// Whether no table is captured.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.tables.is_empty()
     }
 
     /// Returns the IDs of the captured objects.
-    pub fn ids(&self) -> Vec<ObjectId> {
+    pub(crate) fn ids(&self) -> Vec<ObjectId> {
         self.tables.keys().copied().collect()
     }
 
     /// Returns the captured tables.
-    pub fn tables(&self) -> BTreeSet<Arc<TableName>> {
+    pub(crate) fn tables(&self) -> BTreeSet<Arc<TableName>> {
         self.names()
     }
 
@@ -274,7 +278,7 @@ impl CapturedObjects {
     /// Returns the table of a redo row. The table is looked up by the row's object ID, with the
     /// table name in the row as a fallback. Rows of a segment that has since been dropped have no
     /// table name.
-    pub fn table_of(&self, row: &RedoRow) -> Option<Arc<TableName>> {
+    pub(crate) fn table_of(&self, row: &RedoRow) -> Option<Arc<TableName>> {
         self.tables.get(&row.object).cloned().or_else(|| named_table(row).map(Arc::new))
     }
 
@@ -288,7 +292,7 @@ impl CapturedObjects {
     /// Returns true if the mining step must end at this DDL row. Such a DDL may change the captured
     /// objects or a captured table's definition, so the dictionary must be queried before the next
     /// row is read.
-    pub fn is_cut_by(&self, ddl: &RedoRow) -> bool {
+    pub(crate) fn is_cut_by(&self, ddl: &RedoRow) -> bool {
         let sql = ddl.sql_redo.as_deref().unwrap_or_default();
         match reach(sql) {
             // A new segment gives the table's ROWIDs another prefix, by which some rows are selected.

@@ -90,7 +90,7 @@ fn deciding_code(message: &str) -> Option<u32> {
 }
 
 /// Returns the number of the first `ORA-nnnnn` in a text.
-pub fn first_code(text: &str) -> Option<u32> {
+fn first_code(text: &str) -> Option<u32> {
     codes(text).next()
 }
 
@@ -100,7 +100,7 @@ pub fn codes(text: &str) -> impl Iterator<Item = u32> {
 }
 
 /// Parses a configured code such as `ORA-01291`. Returns `None` for any other text.
-pub fn parse_code(text: &str) -> Option<u32> {
+pub(crate) fn parse_code(text: &str) -> Option<u32> {
     let digits = text.trim().strip_prefix("ORA-")?;
     let is_number = (1..=5).contains(&digits.len()) && digits.bytes().all(|b| b.is_ascii_digit());
     is_number.then(|| digits.parse().ok()).flatten()

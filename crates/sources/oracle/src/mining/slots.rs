@@ -20,7 +20,7 @@ const fn slot(key: &TransactionKey) -> Slot {
 /// Some Oracle servers write rollback rows with an incomplete transaction ID that names only the
 /// undo slot. This map finds the transaction of such a row.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Slots {
+pub(crate) struct Slots {
     open: BTreeMap<Slot, TransactionKey>,
     dropped: u64,
 }
@@ -28,7 +28,7 @@ pub struct Slots {
 impl Slots {
     /// Creates the map of undo slots from the open transactions. If several transactions share a
     /// slot, the one with the highest sequence number is used.
-    pub fn new(open: impl IntoIterator<Item = TransactionKey>) -> Self {
+    pub(crate) fn new(open: impl IntoIterator<Item = TransactionKey>) -> Self {
         let mut slots = Self::default();
         open.into_iter().for_each(|key| slots.open(key));
         slots
@@ -45,7 +45,7 @@ impl Slots {
     ///
     /// Returns `None` if the row's transaction ID lacks its sequence number and the row's undo slot
     /// has no open transaction. No change of such a transaction was captured.
-    pub fn resolve(&mut self, row: RedoRow) -> Option<StagedRow> {
+    pub(crate) fn resolve(&mut self, row: RedoRow) -> Option<StagedRow> {
         if rule!("xid.partial", row.transaction.xid.is_partial() => false) {
             return self.resolve_partial(row);
         }
@@ -85,7 +85,7 @@ impl Slots {
 
     /// Returns the number of rows that were dropped because their undo slot had no open
     /// transaction.
-    pub const fn dropped(&self) -> u64 {
+    pub(crate) const fn dropped(&self) -> u64 {
         self.dropped
     }
 }

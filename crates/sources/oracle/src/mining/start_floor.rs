@@ -28,7 +28,7 @@ pub struct StartFloor {
 impl StartFloor {
     /// Returns true if a redo row must be processed after a first start. A DDL row below the start
     /// SCN is dropped, because the data dictionary read at startup already reflects it.
-    pub fn keeps(&self, row: &RedoRow) -> bool {
+    pub(crate) fn keeps(&self, row: &RedoRow) -> bool {
         let is_captured = rule!("start.began_since", row.at.scn >= self.open_scn => false)
             || rule!("start.open", self.open.contains(&row.transaction) => false);
         // The commit of an uncaptured transaction has no effect, but the next row may need its

@@ -25,7 +25,7 @@ struct QueuedStatement {
 /// Statements are returned in the order of their first piece, so later rows wait for an unfinished
 /// statement. All fields except the SQL come from the first piece.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct StatementJoin {
+pub(crate) struct StatementJoin {
     waiting: VecDeque<QueuedStatement>,
     /// The index of the statement at the front of the queue. Statements are numbered in order of
     /// arrival.
@@ -37,7 +37,7 @@ pub struct StatementJoin {
 
 impl StatementJoin {
     /// Adds the next row from LogMiner.
-    pub fn push(&mut self, mut row: RedoRow) {
+    pub(crate) fn push(&mut self, mut row: RedoRow) {
         let has_more_pieces =
             rule!("statement.join", std::mem::take(&mut row.is_continued) => false);
         match self.unfinished.get(&statement_key(&row)).copied() {
@@ -48,7 +48,7 @@ impl StatementJoin {
 
     /// Returns the row immediately if its SQL is complete and no earlier row is waiting. Otherwise
     /// queues the row and returns `None`.
-    pub fn pass(&mut self, row: RedoRow) -> Option<RedoRow> {
+    pub(crate) fn pass(&mut self, row: RedoRow) -> Option<RedoRow> {
         if self.waiting.is_empty() && !row.is_continued {
             return Some(row);
         }
@@ -78,12 +78,12 @@ impl StatementJoin {
     }
 
     /// Returns true if a row continues an unfinished statement.
-    pub fn awaits(&self, row: &RedoRow) -> bool {
+    pub(crate) fn awaits(&self, row: &RedoRow) -> bool {
         self.unfinished.contains_key(&statement_key(row))
     }
 
     /// Removes and returns the next row, unless its statement is unfinished.
-    pub fn pop(&mut self) -> Option<RedoRow> {
+    pub(crate) fn pop(&mut self) -> Option<RedoRow> {
         self.waiting.front().filter(|front| front.is_whole)?;
         let front = self.waiting.pop_front()?;
         self.first += 1;
@@ -93,12 +93,12 @@ impl StatementJoin {
 
     /// Returns the position of the unfinished statement at the front of the queue, which blocks all
     /// later rows.
-    pub fn unfinished(&self) -> Option<&RedoPoint> {
+    pub(crate) fn unfinished(&self) -> Option<&RedoPoint> {
         self.waiting.front().filter(|front| !front.is_whole).map(|front| &front.row.at)
     }
 
     /// Returns the memory used by waiting rows, in bytes.
-    pub const fn bytes(&self) -> usize {
+    pub(crate) const fn bytes(&self) -> usize {
         self.bytes
     }
 }

@@ -162,7 +162,7 @@ impl Lanes {
 
     /// Returns true if the position covers more than one redo thread. The offset then stores each
     /// thread's progress separately.
-    pub fn are_several(&self) -> bool {
+    pub(crate) fn are_several(&self) -> bool {
         self.lanes.len() > 1
     }
 

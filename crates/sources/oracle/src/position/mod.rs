@@ -99,7 +99,7 @@ impl Position {
     ///
     /// Returns `None` if no transaction is partly acknowledged. A transaction counts as partly
     /// acknowledged if the offset does not record its size.
-    pub fn before_open_transaction(&self) -> Option<Self> {
+    pub(crate) fn before_open_transaction(&self) -> Option<Self> {
         let mut before = self.clone();
         let mut is_inside = false;
         for mark in before.lanes.iter_mut().filter_map(|lane| lane.mark.as_mut()) {

@@ -56,7 +56,7 @@ impl Draws {
         usize::try_from((word ^ (word >> 31)) % bound.max(1) as u64).unwrap()
     }
 
-    pub(super) fn once_in(&mut self, times: usize) -> bool {
+    fn once_in(&mut self, times: usize) -> bool {
         self.below(times) == 0
     }
 }

@@ -93,7 +93,7 @@ impl Progress {
     ///
     /// # Errors
     /// Fails with CDC-7001 if the transaction was discarded.
-    pub fn check_released(&self, commit: &CommitPoint) -> Result<(), OracleError> {
+    pub(crate) fn check_released(&self, commit: &CommitPoint) -> Result<(), OracleError> {
         let key = commit.key;
         if rule!("ledger.commit", !self.position.base.released.contains(key) => true)
             || rule!("ledger.earlier", self.skip(commit, u64::MAX) == Ok(Skip::Whole) => false)
@@ -217,21 +217,6 @@ impl Progress {
     /// Records that a transaction was discarded as orphaned or too old.
     pub fn release(&mut self, key: TransactionKey) {
         self.base().released.add(key);
-    }
-
-    /// Sets the snapshot's progress, as JSON text.
-    pub fn set_snapshot(&mut self, snapshot: Option<String>) {
-        self.base().snapshot = snapshot;
-    }
-
-    /// Sets the offset of the last handled signal.
-    pub fn set_signal_offset(&mut self, offset: Option<u64>) {
-        self.base().signal_offset = offset;
-    }
-
-    /// Sets the tables that wait for a snapshot.
-    pub fn set_snapshot_pending(&mut self, tables: Option<String>) {
-        self.base().snapshot_pending = tables;
     }
 
     /// Returns the position's rarely changing fields for modification. The fields are copied on

@@ -50,7 +50,7 @@ impl Available {
     ///
     /// # Errors
     /// Same as [`Available::ask`].
-    pub fn open_logs(
+    pub(crate) fn open_logs(
         &mut self,
         session: &mut dyn Session,
         settings: &MiningSettings,

@@ -7,12 +7,12 @@ use crate::{RedoPoint, RedoThread, TransactionKey};
 
 impl Position {
     /// Returns true if a restart from this position reads the row again.
-    pub fn reads_again(&self, row: &RedoPoint) -> bool {
+    pub(crate) fn reads_again(&self, row: &RedoPoint) -> bool {
         !ResumePoint::from(self.resume(row.thread)).is_after(row)
     }
 
     /// Returns true if this position covers all changes of a commit.
-    pub fn has_commit(&self, commit: &CommitPoint) -> bool {
+    pub(crate) fn has_commit(&self, commit: &CommitPoint) -> bool {
         let lane = self.lanes.get(commit.at.thread);
         lane.is_some_and(|lane| skip::rule(commit, u64::MAX, lane, None, None) == Ok(Skip::Whole))
     }

@@ -22,7 +22,7 @@ use crate::{Code, Operation, OracleError, RedoPoint, RedoRow, Scn, Session, Tran
 
 /// Configuration key that turns off the check for transactions that were open when Highwater took
 /// over another connector's offset.
-pub(crate) const CHECK_KEY: &str = "cdc.takeover.check.transactions";
+const CHECK_KEY: &str = "cdc.takeover.check.transactions";
 
 /// Offset field that requests the takeover check for open transactions at the next start, even if
 /// the connector has run before.

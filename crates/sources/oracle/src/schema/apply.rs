@@ -13,7 +13,7 @@ use crate::{OracleError, RedoPoint, TableLayout, TableName};
 
 /// Maximum time by which `LAST_DDL_TIME` may follow a DDL row's time, in microseconds. A row's time
 /// is derived from its SCN, which the database maps to time in steps of several seconds.
-pub const TIME_SLACK_US: i64 = 10_000_000;
+pub(crate) const TIME_SLACK_US: i64 = 10_000_000;
 
 /// A DDL statement on a captured table, as read from the redo.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -61,7 +61,7 @@ pub enum Effect {
 impl Effect {
     /// Returns true if a record is published for the statement. This depends only on the statement,
     /// so reading it again yields the same records.
-    pub const fn is_record(&self) -> bool {
+    pub(crate) const fn is_record(&self) -> bool {
         !matches!(self, Self::Seen)
     }
 }

@@ -116,7 +116,7 @@ impl ColumnType {
 
     /// Returns true if the type can be part of a key, which requires its values to appear in the
     /// WHERE clause of every change.
-    pub const fn can_be_key(&self) -> bool {
+    pub(crate) const fn can_be_key(&self) -> bool {
         self.can_be_read() && !self.is_lob() && !matches!(self, Self::Long | Self::LongRaw)
     }
 
@@ -126,13 +126,13 @@ impl ColumnType {
     /// National character types are excluded, because the bind variable's character set may lack
     /// their characters. Timestamps with a time zone are excluded, because one instant has many
     /// texts. Binary floats are excluded, because they have no exact text.
-    pub const fn can_be_compared(&self) -> bool {
+    pub(crate) const fn can_be_compared(&self) -> bool {
         use ColumnType::{Char, Date, Number, Raw, Timestamp, Varchar2};
         matches!(self, Number | Varchar2 | Char | Date | Timestamp { .. } | Raw)
     }
 
     /// Returns true if LogMiner returns the type's values in a form that the connector can parse.
-    pub const fn can_be_read(&self) -> bool {
+    pub(crate) const fn can_be_read(&self) -> bool {
         !matches!(self, Self::Bfile | Self::Boolean | Self::Json | Self::Vector | Self::Unknown(_))
     }
 }
@@ -224,7 +224,7 @@ impl ColumnLayout {
 
     /// Returns true for an integer of at most 18 digits, which any JSON reader with 64-bit integers
     /// reads exactly.
-    pub fn is_integer(&self) -> bool {
+    pub(crate) fn is_integer(&self) -> bool {
         let (Some(precision), scale) = (self.precision, self.scale.unwrap_or(0)) else {
             return false;
         };

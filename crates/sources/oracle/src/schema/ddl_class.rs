@@ -52,7 +52,7 @@ pub enum DdlClass {
 impl DdlClass {
     /// Returns true if the table's definition must be read from the data dictionary to learn the
     /// statement's effect.
-    pub const fn reads_layout(&self) -> bool {
+    pub(crate) const fn reads_layout(&self) -> bool {
         matches!(
             self,
             Self::Create
@@ -156,7 +156,7 @@ const STORAGE: [&str; 49] = [
 ];
 
 /// Classifies a DDL statement.
-pub fn classify(sql: &str) -> DdlClass {
+pub(crate) fn classify(sql: &str) -> DdlClass {
     let mut rest = words(sql);
     let Some(Word::Plain(verb)) = rest.next() else { return DdlClass::Unknown };
     match verb.as_str() {

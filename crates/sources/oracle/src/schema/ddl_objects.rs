@@ -57,7 +57,7 @@ const MODIFIERS: [&str; 16] = [
 ///
 /// Returns false only for statements that are known to be harmless. An unnecessary lookup is cheap,
 /// but a missed object ID loses that object's changes.
-pub fn refreshes_objects(sql: &str) -> bool {
+pub(crate) fn refreshes_objects(sql: &str) -> bool {
     match classify(sql) {
         DdlClass::Create
         | DdlClass::Rename { .. }

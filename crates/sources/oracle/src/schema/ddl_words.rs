@@ -22,12 +22,12 @@ impl Word {
     }
 
     /// Returns true if the word is one of these keywords.
-    pub fn is_any(&self, keywords: &[&str]) -> bool {
+    pub(crate) fn is_any(&self, keywords: &[&str]) -> bool {
         matches!(self, Self::Plain(word) if keywords.contains(&word.as_str()))
     }
 
     /// Returns the word's parts as a name, or `None` for a parenthesis.
-    pub fn into_name(self) -> Option<Vec<String>> {
+    pub(crate) fn into_name(self) -> Option<Vec<String>> {
         match self {
             Self::Plain(word) => Some(vec![word]),
             Self::Name(parts) => Some(parts),

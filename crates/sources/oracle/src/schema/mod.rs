@@ -25,11 +25,13 @@ pub mod stored;
 mod unproven;
 pub mod versions;
 
-pub use apply::{Ddl, Effect, TIME_SLACK_US};
+pub(crate) use apply::TIME_SLACK_US;
+pub use apply::{Ddl, Effect};
 pub(crate) use column_edit::ColumnEdit;
 pub use column_type::{ColumnType, is_system_column};
-pub use ddl_class::{DdlClass, WrittenName, classify};
-pub use ddl_objects::refreshes_objects;
+pub(crate) use ddl_class::classify;
+pub use ddl_class::{DdlClass, WrittenName};
+pub(crate) use ddl_objects::refreshes_objects;
 pub(crate) use declared_type::declared_types;
 pub use identity::Identity;
 pub(crate) use interim::{keeps_all, may_show_later_renames};

@@ -230,7 +230,7 @@ impl Layouts {
     }
 
     /// Returns the current version of each table, ordered by table name.
-    pub fn all_current(&self) -> impl Iterator<Item = &Arc<LayoutVersion>> {
+    pub(crate) fn all_current(&self) -> impl Iterator<Item = &Arc<LayoutVersion>> {
         self.tables.values().filter_map(TableVersions::current)
     }
 
@@ -351,7 +351,7 @@ impl Layouts {
     }
 
     /// Returns true if any column of a version is excluded from capture.
-    pub fn has_excluded(&self, version: &LayoutVersion) -> bool {
+    pub(crate) fn has_excluded(&self, version: &LayoutVersion) -> bool {
         let mut columns = version.columns.iter();
         columns.any(|column| self.withholds(version, &column.name))
     }
@@ -360,13 +360,13 @@ impl Layouts {
     ///
     /// The caller must choose `resume` early enough that no change still held elsewhere refers to a
     /// removed definition.
-    pub fn prune(&mut self, resume: &Cursor) {
+    pub(crate) fn prune(&mut self, resume: &Cursor) {
         self.tables.values_mut().for_each(|versions| versions.prune(resume));
     }
 
     /// Returns the tables whose record key may be affected by DDL on an index. That is the table
     /// `on` if given, and otherwise every table whose key is this index.
-    pub fn keyed_by(&self, index: &str, on: Option<&TableName>) -> Vec<TableName> {
+    pub(crate) fn keyed_by(&self, index: &str, on: Option<&TableName>) -> Vec<TableName> {
         let is_on = |version: &LayoutVersion| match on {
             Some(table) => version.table == *table,
             None => version.key.source == KeySource::UniqueIndex(index.to_owned()),

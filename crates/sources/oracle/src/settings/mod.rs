@@ -40,7 +40,7 @@ pub(crate) use inherited::CLASS as INHERITED_CLASS;
 pub use keys::definition;
 pub use parts::{QuerySettings, RecordSettings, TableSettings};
 pub use problems::problems;
-pub use topics::own_topics;
+pub(crate) use topics::own_topics;
 
 /// A validated configuration.
 #[derive(Clone, Debug)]

@@ -8,7 +8,7 @@ use highwater_connector::{Config, Problem};
 use crate::delivery::OwnTopics;
 
 /// Returns the internal topics of a connector with this configuration.
-pub fn own_topics(config: &Config) -> OwnTopics {
+pub(crate) fn own_topics(config: &Config) -> OwnTopics {
     let mut own = OwnTopics::of(config.text("cdc.topic.prefix"));
     for (key, topic) in keyed(&mut own) {
         if !config.text(key).is_empty() {

@@ -8,7 +8,7 @@ use crate::schema::ddl_words::words;
 
 /// The kind of a DDL statement.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub enum DdlKind {
+pub(crate) enum DdlKind {
     /// Creates a table.
     CreateTable,
     /// Alters a table.
@@ -25,7 +25,7 @@ pub enum DdlKind {
 
 impl DdlKind {
     /// Returns the kind's stable name in machine-readable output.
-    pub const fn text(self) -> &'static str {
+    pub(crate) const fn text(self) -> &'static str {
         match self {
             Self::CreateTable => "create_table",
             Self::AlterTable => "alter_table",
@@ -39,7 +39,7 @@ impl DdlKind {
 
 /// The kind and table of a DDL. Names are in the dictionary's spelling: upper case unless quoted.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct DdlHead<'a> {
+pub(crate) struct DdlHead<'a> {
     /// The kind of statement.
     pub kind: DdlKind,
     /// The table's owner, if the statement names it.
@@ -53,7 +53,7 @@ pub struct DdlHead<'a> {
 ///
 /// # Errors
 /// Fails if the text has no words, or a required table name is missing.
-pub fn read_ddl(sql: &str) -> Result<DdlHead<'_>, StatementError> {
+pub(crate) fn read_ddl(sql: &str) -> Result<DdlHead<'_>, StatementError> {
     let missing = |expected| StatementError::unexpected(sql.len(), expected);
     let mut first = words(sql);
     let verb = first.next().ok_or_else(|| missing("a statement"))?;

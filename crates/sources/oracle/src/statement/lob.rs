@@ -12,7 +12,7 @@ use super::written_column::{WrittenColumn, WrittenRow, selected};
 
 /// A parsed PL/SQL block that operates on a large object.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct LobStatement<'a> {
+pub(crate) struct LobStatement<'a> {
     /// The column that contains the large object. `None` if the block uses the locator of an
     /// earlier redo row.
     pub column: Option<Cow<'a, str>>,
@@ -26,7 +26,7 @@ pub struct LobStatement<'a> {
 /// An operation on a large object. Amounts and offsets count code points, or bytes for a BLOB.
 /// Offsets start at 1.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum LobPiece<'a> {
+pub(crate) enum LobPiece<'a> {
     /// The locator was selected, and nothing was changed.
     Locator,
     /// Data was written at an offset.
@@ -57,7 +57,7 @@ impl LobPiece<'_> {
     /// Returns true if a write's declared amount differs from its data's length. That indicates a
     /// character set conversion, so the data must not be used.
     #[must_use]
-    pub fn amount_differs(&self) -> bool {
+    pub(crate) fn amount_differs(&self) -> bool {
         let Self::Write { data, amount, .. } = self else { return false };
         let length = match data {
             Literal::Text(text) | Literal::National(text) => text.chars().count(),
@@ -72,7 +72,7 @@ impl LobPiece<'_> {
 ///
 /// # Errors
 /// Fails if the text is not in LogMiner's format.
-pub fn read_lob(sql: &str) -> Result<LobStatement<'_>, StatementError> {
+pub(crate) fn read_lob(sql: &str) -> Result<LobStatement<'_>, StatementError> {
     let mut scanner = Scanner::new(sql);
     let written = if scanner.keyword("declare") {
         declarations(&mut scanner)?;

@@ -21,15 +21,15 @@ mod writing;
 mod written_column;
 mod xml;
 
-pub use ddl::{DdlHead, DdlKind, read_ddl};
+pub(crate) use ddl::read_ddl;
 pub use decode::decode_line;
 pub use error::{StatementError, StatementErrorKind};
 pub use literal::Literal;
-pub use lob::{LobPiece, LobStatement, read_lob};
+pub(crate) use lob::{LobPiece, read_lob};
 pub use row::{Columns, RowStatement, read_row};
-pub use string_32k::{StringPiece, read_string_begin, read_string_write};
-pub use written_column::{WrittenColumn, WrittenRow};
-pub use xml::{XmlPiece, read_xml_begin, read_xml_write};
+pub(crate) use string_32k::{read_string_begin, read_string_write};
+pub(crate) use written_column::{WrittenColumn, WrittenRow};
+pub(crate) use xml::{read_xml_begin, read_xml_write};
 
 /// The escaping of quotes inside a literal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -11,7 +11,7 @@ use super::written_column::{WrittenColumn, updated};
 
 /// A piece of a long string.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct StringPiece<'a> {
+pub(crate) struct StringPiece<'a> {
     /// The text to append.
     pub text: Cow<'a, str>,
     /// The declared length in characters, if the row gives it as a number.
@@ -24,7 +24,7 @@ pub struct StringPiece<'a> {
 /// # Errors
 /// Fails if the text is not in LogMiner's format. For an error inside the UPDATE, the offset is
 /// relative to the UPDATE's start.
-pub fn read_string_begin(sql: &str) -> Result<WrittenColumn<'static>, StatementError> {
+pub(crate) fn read_string_begin(sql: &str) -> Result<WrittenColumn<'static>, StatementError> {
     let mut scanner = Scanner::new(sql);
     scanner.expect_keyword("declare")?;
     declarations(&mut scanner)?;
@@ -65,7 +65,7 @@ fn bound(scanner: &mut Scanner<'_>, column: &str) -> Result<(), StatementError> 
 ///
 /// # Errors
 /// Fails if the text is not in LogMiner's format.
-pub fn read_string_write(sql: &str) -> Result<StringPiece<'_>, StatementError> {
+pub(crate) fn read_string_write(sql: &str) -> Result<StringPiece<'_>, StatementError> {
     let mut scanner = Scanner::new(sql);
     let buffer = variable(&mut scanner)?;
     assignment(&mut scanner)?;

@@ -24,7 +24,7 @@ impl RowStatement<'_> {
 
 impl WrittenColumn<'_> {
     /// Returns a PL/SQL block that only selects this column's locator.
-    pub fn to_sql(&self) -> String {
+    pub(crate) fn to_sql(&self) -> String {
         let Self { column, row } = self;
         let column = name(column);
         let owner = name(&row.owner);

@@ -10,7 +10,7 @@ use super::scanner::Scanner;
 
 /// The table row whose column is being written.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct WrittenRow<'a> {
+pub(crate) struct WrittenRow<'a> {
     /// Owner of the table.
     pub owner: Cow<'a, str>,
     /// The table's name.
@@ -23,7 +23,7 @@ pub struct WrittenRow<'a> {
 
 /// A column whose value is written by the following redo rows.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct WrittenColumn<'a> {
+pub(crate) struct WrittenColumn<'a> {
     /// The column's name.
     pub column: Cow<'a, str>,
     /// The table row that contains the column.
@@ -33,7 +33,7 @@ pub struct WrittenColumn<'a> {
 impl WrittenColumn<'_> {
     /// Converts this into a value that does not borrow from the statement.
     #[must_use]
-    pub fn into_owned(self) -> WrittenColumn<'static> {
+    pub(crate) fn into_owned(self) -> WrittenColumn<'static> {
         fn own(text: Cow<'_, str>) -> Cow<'static, str> {
             Cow::Owned(text.into_owned())
         }

@@ -14,7 +14,7 @@ use super::written_column::{WrittenColumn, selected, updated};
 
 /// A piece of an XML document.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct XmlPiece<'a> {
+pub(crate) struct XmlPiece<'a> {
     /// The content: [`Literal::Text`], [`Literal::Raw`] or [`Literal::Null`]. Raw bytes are in the
     /// database's character set and may end inside a character. Null means that the column became
     /// NULL.
@@ -27,7 +27,7 @@ pub struct XmlPiece<'a> {
 ///
 /// # Errors
 /// Fails if the text is not in LogMiner's format.
-pub fn read_xml_begin(sql: &str) -> Result<WrittenColumn<'_>, StatementError> {
+pub(crate) fn read_xml_begin(sql: &str) -> Result<WrittenColumn<'_>, StatementError> {
     let mut scanner = Scanner::new(sql);
     if scanner.peek_word().eq_ignore_ascii_case("update") {
         return updated(&mut scanner, |scanner, _| constructed(scanner));
@@ -54,7 +54,7 @@ fn constructed(scanner: &mut Scanner<'_>) -> Result<(), StatementError> {
 ///
 /// # Errors
 /// Fails on a malformed assignment to `XML_REDO`. Any other text is itself the piece.
-pub fn read_xml_write(sql: &str) -> Result<XmlPiece<'_>, StatementError> {
+pub(crate) fn read_xml_write(sql: &str) -> Result<XmlPiece<'_>, StatementError> {
     let mut scanner = Scanner::new(sql);
     if !(scanner.keyword("xml_redo") && scanner.eat_all(":=")) {
         return Ok(XmlPiece { data: Literal::Text(Cow::Borrowed(sql)), amount: None });

@@ -30,7 +30,7 @@ pub struct BufferSettings {
 
 /// Cumulative counters of the buffer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct BufferCounts {
+pub(crate) struct BufferCounts {
     /// Transactions that were opened.
     pub opened: u64,
     /// Transactions that committed.
@@ -46,7 +46,7 @@ pub struct BufferCounts {
 /// The buffer of open transactions. Their changes are held in memory up to a limit, and on disk
 /// beyond it.
 #[derive(Debug)]
-pub struct Buffer {
+pub(crate) struct Buffer {
     entries: HashMap<TransactionKey, Entry>,
     starts: Starts,
     bounds: OpenBounds,
@@ -61,7 +61,7 @@ impl Buffer {
     ///
     /// # Errors
     /// Fails with CDC-4001 if the directory cannot be created or cleared.
-    pub fn new(settings: &BufferSettings) -> Result<Self, OracleError> {
+    pub(crate) fn new(settings: &BufferSettings) -> Result<Self, OracleError> {
         let directory = SpillDirectory::open(&settings.spill_dir, settings.spill_max_bytes)
             .map_err(|error| exhausted(&error, &[]))?;
         Ok(Self {
@@ -77,7 +77,7 @@ impl Buffer {
 
     /// Records a transaction's START row. The transaction is not opened in the buffer yet, because
     /// most transactions change no captured row.
-    pub fn start(&mut self, key: TransactionKey, start: Start) {
+    pub(crate) fn start(&mut self, key: TransactionKey, start: Start) {
         if rule!("xid.zero_start", !key.xid.is_zero() => true) {
             self.starts.put(key, start);
         }
@@ -92,7 +92,7 @@ impl Buffer {
     ///
     /// # Errors
     /// Fails with CDC-3002 if the transaction ID is invalid, and with CDC-4001 if the disk is full.
-    pub fn add(
+    pub(crate) fn add(
         &mut self,
         key: TransactionKey,
         change: Change,
@@ -134,7 +134,7 @@ impl Buffer {
     /// # Errors
     /// Fails with CDC-3002 if spilled changes cannot be read back, and with CDC-4001 if the disk is
     /// full.
-    pub fn undo(&mut self, key: TransactionKey, undo: &Undo) -> Result<(), OracleError> {
+    pub(crate) fn undo(&mut self, key: TransactionKey, undo: &Undo) -> Result<(), OracleError> {
         let Some(entry) = self.entries.get_mut(&key) else {
             self.counts.undo.unmatched += 1;
             return Ok(());
@@ -155,7 +155,7 @@ impl Buffer {
     /// # Errors
     /// Fails with CDC-3002 if spilled changes cannot be read back. Reading each change can fail in
     /// the same way.
-    pub fn commit(
+    pub(crate) fn commit(
         &mut self,
         key: TransactionKey,
         commit: RedoPoint,
@@ -205,7 +205,7 @@ impl Buffer {
 
     /// Drops a transaction that was rolled back, or discarded as orphaned or too old. Returns the
     /// transaction's summary, or `None` if the transaction had no captured change.
-    pub fn rollback(&mut self, key: TransactionKey) -> Option<EntrySummary> {
+    pub(crate) fn rollback(&mut self, key: TransactionKey) -> Option<EntrySummary> {
         self.starts.remove(key);
         let entry = self.take(key)?;
         self.counts.dropped += 1;
@@ -219,7 +219,7 @@ impl Buffer {
     ///
     /// # Errors
     /// Fails with CDC-3002 if spilled changes cannot be read back.
-    pub fn partial_rollback(
+    pub(crate) fn partial_rollback(
         &mut self,
         key: TransactionKey,
     ) -> Result<Option<EntrySummary>, OracleError> {
@@ -245,7 +245,7 @@ impl Buffer {
     ///
     /// # Errors
     /// Same as [`add`](Self::add) and [`undo`](Self::undo).
-    pub fn restore(
+    pub(crate) fn restore(
         &mut self,
         key: TransactionKey,
         frames: impl IntoIterator<Item = Frame>,
@@ -262,7 +262,7 @@ impl Buffer {
 
     /// Records that all of a transaction's changes and undo rows are in the journal topic. A
     /// restart then needs no redo for the transaction until its next row is added.
-    pub fn journaled(&mut self, key: TransactionKey) {
+    pub(crate) fn journaled(&mut self, key: TransactionKey) {
         if let Some(entry) = self.entries.get_mut(&key) {
             entry.bounds().for_each(|bound| self.bounds.remove(key, &bound));
             entry.journaled();
@@ -273,49 +273,45 @@ impl Buffer {
     /// Returns the point from which a restart must read, for each thread whose redo an open
     /// transaction still needs. The lowest SCN and the lowest address may belong to different
     /// transactions.
-    pub fn open_bounds(&self) -> impl Iterator<Item = RedoPoint> + '_ {
+    pub(crate) fn open_bounds(&self) -> impl Iterator<Item = RedoPoint> + '_ {
         self.bounds.oldest()
     }
 
     /// Returns an open transaction by key.
-    pub fn get(&self, key: TransactionKey) -> Option<&Entry> {
+    pub(crate) fn get(&self, key: TransactionKey) -> Option<&Entry> {
         self.entries.get(&key)
     }
 
     /// Returns all open transactions, in no particular order.
-    pub fn entries(&self) -> impl Iterator<Item = &Entry> {
+    pub(crate) fn entries(&self) -> impl Iterator<Item = &Entry> {
         self.entries.values()
     }
 
     /// Returns the number of open transactions.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.entries.len()
-    }
-
-    /// Returns true if no transaction is open.
-    pub fn is_empty(&self) -> bool {
-        self.entries.is_empty()
     }
 
     /// Returns the memory in use, in bytes, including committed transactions that are still being
     /// delivered.
-    pub fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         self.memory.bytes()
     }
 
     /// Returns the disk space in use, in bytes, including committed transactions that are still
     /// being delivered.
-    pub fn spilled_bytes(&self) -> u64 {
+    pub(crate) fn spilled_bytes(&self) -> u64 {
         self.directory.bytes()
     }
 
     /// Returns the cumulative counters.
-    pub const fn counts(&self) -> BufferCounts {
+    #[cfg(test)]
+    pub(crate) const fn counts(&self) -> BufferCounts {
         self.counts
     }
 
     /// Returns summaries of the `count` largest transactions, largest first.
-    pub fn largest(&self, count: usize) -> Vec<EntrySummary> {
+    pub(crate) fn largest(&self, count: usize) -> Vec<EntrySummary> {
         let mut all: Vec<&Entry> = self.entries.values().collect();
         all.sort_by_key(|entry| std::cmp::Reverse(entry.bytes()));
         all.into_iter().take(count).map(Entry::summary).collect()
@@ -432,7 +428,7 @@ mod tests {
     fn committed_transaction_has_its_key_positions_time_and_user() {
         let mut held = buffer(u64::MAX, 0);
         held.buffer.start(key(1), start("SCOTT"));
-        assert!(held.buffer.is_empty(), "a START row opens nothing");
+        assert!(held.buffer.entries.is_empty(), "a START row opens nothing");
         insert(&mut held, 1, 4);
         insert(&mut held, 1, 5);
         let committed = commit(&mut held, 1, 6).unwrap();
@@ -506,7 +502,6 @@ mod tests {
         assert_eq!(bounds(&held), [point(3)]);
         held.buffer.journaled(key(1));
         assert_eq!(bounds(&held), [point(4)]);
-        assert_eq!(held.buffer.get(key(1)).unwrap().last_journaled(), Some(point(8)));
         insert(&mut held, 1, 9);
         drop(commit(&mut held, 2, 10));
         assert_eq!(bounds(&held), [point(9)]);
@@ -550,7 +545,7 @@ mod tests {
         after.buffer.journaled(key(1));
         let entry = after.buffer.get(key(1)).unwrap();
         assert!(!entry.has_frames_to_journal());
-        assert_eq!((entry.first(), entry.last_journaled()), (point(3), Some(point(9))));
+        assert_eq!(entry.first(), point(3));
         assert_eq!(after.buffer.open_bounds().count(), 0);
         let committed = commit(&mut after, 1, 10).unwrap();
         assert_eq!((committed.first, committed.user.as_deref()), (point(3), Some("SCOTT")));

@@ -48,7 +48,8 @@ pub struct Entry {
     spans: Vec<Span>,
     log: FrameLog,
     survivors: UndoResolver,
-    journaled: Option<Journaled>,
+    /// Size in bytes of the changes and undo rows that have been written to the journal topic.
+    journaled_bytes: u64,
     memory: Held,
 }
 
@@ -58,14 +59,6 @@ struct Span {
     /// The first change or undo row that is not in the journal topic, from which a restart must
     /// read. `None` if all are in the journal.
     bound: Option<RedoPoint>,
-    last: RedoPoint,
-}
-
-/// The leading part of a transaction that has been written to the journal topic.
-#[derive(Clone, Copy, Debug)]
-struct Journaled {
-    /// Size in bytes of the changes and undo rows that have been written to the journal topic.
-    frames: u64,
     last: RedoPoint,
 }
 
@@ -107,7 +100,7 @@ impl Entry {
             spans: vec![Span { bound: Some(first), last: first }],
             log: FrameLog::default(),
             survivors: UndoResolver::default(),
-            journaled: None,
+            journaled_bytes: 0,
             memory,
         }
     }
@@ -154,18 +147,13 @@ impl Entry {
     }
 
     /// Returns the number of undo rows.
-    pub const fn undos(&self) -> u64 {
+    pub(crate) const fn undos(&self) -> u64 {
         self.log.undos()
     }
 
     /// Returns the disk space in use, in bytes. It is 0 if the transaction was not spilled.
-    pub fn spilled_bytes(&self) -> u64 {
+    pub(crate) fn spilled_bytes(&self) -> u64 {
         self.log.spilled()
-    }
-
-    /// Returns the position of the last journaled row, or `None` if nothing is journaled.
-    pub fn last_journaled(&self) -> Option<RedoPoint> {
-        self.journaled.map(|journaled| journaled.last)
     }
 
     /// Returns the frames (changes and undo rows) that are not yet in the journal topic, oldest
@@ -173,13 +161,13 @@ impl Entry {
     ///
     /// # Errors
     /// Fails if they cannot be read back from disk. Reading each frame can fail in the same way.
-    pub fn frames_to_journal(&self) -> Result<Frames<'_>, OracleError> {
-        self.log.read(self.journaled.map_or(0, |journaled| journaled.frames))
+    pub(crate) fn frames_to_journal(&self) -> Result<Frames<'_>, OracleError> {
+        self.log.read(self.journaled_bytes)
     }
 
     /// Returns true if some changes or undo rows are not yet in the journal topic.
-    pub fn has_frames_to_journal(&self) -> bool {
-        self.journaled.map_or(0, |journaled| journaled.frames) < self.log.len()
+    pub(crate) fn has_frames_to_journal(&self) -> bool {
+        self.journaled_bytes < self.log.len()
     }
 
     /// Returns a summary of the transaction.
@@ -254,7 +242,7 @@ impl Entry {
 
     /// Records that all changes and undo rows so far are in the journal topic.
     pub(super) fn journaled(&mut self) {
-        self.journaled = Some(Journaled { frames: self.log.len(), last: self.last });
+        self.journaled_bytes = self.log.len();
         for span in &mut self.spans {
             span.bound = None;
         }

@@ -31,7 +31,7 @@ pub struct OrphanSettings {
 
 /// The database's open transactions and SCN at the time of a check.
 #[derive(Clone, Copy, Debug)]
-pub struct OpenInDatabase<'a> {
+pub(crate) struct OpenInDatabase<'a> {
     /// Transactions that are open in any instance (`GV$TRANSACTION`).
     pub transactions: &'a HashSet<TransactionKey>,
     /// The database's current SCN, read after `transactions`. A transaction that is missing from
@@ -42,7 +42,7 @@ pub struct OpenInDatabase<'a> {
 /// A buffered transaction that may be orphaned. The database no longer lists it as open, but the
 /// redo up to that time has no COMMIT or ROLLBACK for it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Suspect {
+pub(crate) struct Suspect {
     /// The transaction.
     pub transaction: EntrySummary,
     /// The transaction's client session, which must also be gone for the transaction to count as an
@@ -52,7 +52,7 @@ pub struct Suspect {
 
 /// Detects orphaned transactions. Detection takes at least two checks.
 #[derive(Debug)]
-pub struct OrphanWatch {
+pub(crate) struct OrphanWatch {
     settings: OrphanSettings,
     checked: Instant,
     /// Buffered transactions that the database did not list at the last check.
@@ -73,17 +73,21 @@ struct Absence {
 
 impl OrphanWatch {
     /// Creates an orphan detector whose first check runs one interval after `now`.
-    pub fn new(settings: OrphanSettings, now: Instant) -> Self {
+    pub(crate) fn new(settings: OrphanSettings, now: Instant) -> Self {
         Self { settings, checked: now, absent: HashMap::new(), absent_waiting: HashMap::new() }
     }
 
     /// Returns true if the interval has passed and a transaction is old enough to be checked.
-    pub fn is_due<'a>(&self, entries: impl IntoIterator<Item = &'a Entry>, now: Instant) -> bool {
+    pub(crate) fn is_due<'a>(
+        &self,
+        entries: impl IntoIterator<Item = &'a Entry>,
+        now: Instant,
+    ) -> bool {
         self.is_time(now) && entries.into_iter().any(|entry| self.is_old(entry, now))
     }
 
     /// Returns true if the interval has passed since the last check.
-    pub fn is_time(&self, now: Instant) -> bool {
+    pub(crate) fn is_time(&self, now: Instant) -> bool {
         now.saturating_duration_since(self.checked) >= self.settings.interval
     }
 
@@ -93,7 +97,7 @@ impl OrphanWatch {
     /// `waiting` contains the transactions with a partly assembled large object change. The caller
     /// must discard the change of each returned transaction. Otherwise that change would keep the
     /// offset from advancing forever.
-    pub fn abandoned(
+    pub(crate) fn abandoned(
         &mut self,
         database: OpenInDatabase<'_>,
         mined: Scn,
@@ -118,7 +122,7 @@ impl OrphanWatch {
     ///
     /// If a returned transaction has a known client session, the caller must also check that the
     /// session no longer exists.
-    pub fn check<'a>(
+    pub(crate) fn check<'a>(
         &mut self,
         database: OpenInDatabase<'_>,
         mined: Scn,
@@ -154,7 +158,11 @@ impl OrphanWatch {
     ///
     /// # Errors
     /// Fails with CDC-7002 if the transaction is an orphan and the action is to fail.
-    pub fn is_released(&self, suspect: &Suspect, is_alive: bool) -> Result<bool, OracleError> {
+    pub(crate) fn is_released(
+        &self,
+        suspect: &Suspect,
+        is_alive: bool,
+    ) -> Result<bool, OracleError> {
         match self.settings.action {
             _ if rule!("orphans.session", is_alive => false) => Ok(false),
             OrphanAction::Release => Ok(true),

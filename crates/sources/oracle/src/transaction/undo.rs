@@ -30,7 +30,7 @@ fn lacks_row_id(change: &ChangeKey) -> bool {
 
 /// Counts of the outcomes of undo rows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct UndoCounts {
+pub(crate) struct UndoCounts {
     /// Number of changes that were removed.
     pub removed: u64,
     /// Number of large object changes that were kept as updates with unavailable values. Such a

@@ -15,7 +15,7 @@ pub struct LsnError(String);
 impl Lsn {
     /// Formats the LSN with eight hex digits in each half. The text sorts in WAL order, and is
     /// valid input for `pg_lsn`.
-    pub fn sortable(self) -> String {
+    pub(crate) fn sortable(self) -> String {
         format!("{:08X}/{:08X}", self.0 >> 32, self.0 & 0xFFFF_FFFF)
     }
 }

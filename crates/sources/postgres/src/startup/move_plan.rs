@@ -19,7 +19,7 @@ use crate::startup::{Connections, formats_unstated_error};
 
 /// Parses an offset. Returns `None` if it is invalid, or if it was stored before the slot was
 /// created and so has no LSN.
-pub(crate) fn positioned(offset: &SourceOffset) -> Option<StoredOffset> {
+fn positioned(offset: &SourceOffset) -> Option<StoredOffset> {
     StoredOffset::read(offset).ok().filter(|it| it.state != State::Intent)
 }
 

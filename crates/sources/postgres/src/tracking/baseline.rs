@@ -137,7 +137,7 @@ impl Tracker {
 
     /// Marks a table as waiting for its initial snapshot, which is read before the table's changes
     /// are streamed.
-    pub(crate) fn queue_first(&mut self, name: &TableName) {
+    fn queue_first(&mut self, name: &TableName) {
         self.change_snapshots(name, |it| it.first = Some(FirstSnapshot::default()));
     }
 

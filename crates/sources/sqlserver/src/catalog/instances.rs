@@ -84,7 +84,7 @@ pub(crate) struct Candidate<'a> {
 
 impl Candidate<'_> {
     /// Returns true if this instance has every selected column that `other` has.
-    pub(crate) fn covers(self, other: Self) -> bool {
+    fn covers(self, other: Self) -> bool {
         self.lacking.iter().all(|column| other.lacking.contains(column))
     }
 
@@ -95,7 +95,7 @@ impl Candidate<'_> {
 
     /// Returns true if a table that is read from `other` should switch to this instance. A switch
     /// never loses a column.
-    pub(crate) fn supersedes(self, other: Self) -> bool {
+    fn supersedes(self, other: Self) -> bool {
         let is_better = self.age() > other.age() || self.is_wider_than(other) || !other.is_readable;
         self.is_readable && self.covers(other) && is_better
     }

@@ -305,7 +305,7 @@ fn check_databases(config: &Config) -> Result<(), String> {
 
 /// Checks that a user-supplied SQL condition cannot break out of the parentheses that enclose it in
 /// a query. Recognizes T-SQL's `[quoted]` names.
-pub(crate) fn check_condition(condition: &str) -> Result<(), &'static str> {
+fn check_condition(condition: &str) -> Result<(), &'static str> {
     check_condition_in(Syntax::SQL_SERVER, condition)
 }
 

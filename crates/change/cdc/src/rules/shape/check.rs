@@ -3,9 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use highwater_connector::{
-    Dialect, HiddenColumn, Parent, TableDescription, name_parts, nearest,
-};
+use highwater_connector::{Dialect, HiddenColumn, Parent, TableDescription, name_parts, nearest};
 
 use super::binding::unknown_column;
 use super::error::{ShapeError, ShapeRule};

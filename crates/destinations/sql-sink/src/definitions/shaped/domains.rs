@@ -36,7 +36,7 @@ impl Prerequisite {
     }
 
     /// Returns a domain's statement without its default and checks.
-    pub(super) fn unconstrained_sql(&self) -> &str {
+    fn unconstrained_sql(&self) -> &str {
         let ends = [" DEFAULT ", " CONSTRAINT "].into_iter().filter_map(|it| self.sql.find(it));
         &self.sql[..ends.min().unwrap_or(self.sql.len())]
     }

@@ -133,12 +133,7 @@ impl Target {
 
     /// Inserts a row for this connector into a bookkeeping table, unless a row with the same key
     /// exists.
-    pub(super) async fn insert_once(
-        &mut self,
-        table: &str,
-        columns: &str,
-        values: &str,
-    ) -> Result<u64> {
+    async fn insert_once(&mut self, table: &str, columns: &str, values: &str) -> Result<u64> {
         let on_conflict = self.keep_existing_clause();
         let connector = literal(&self.connector);
         self.execute(format!(

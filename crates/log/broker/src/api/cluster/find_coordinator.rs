@@ -12,7 +12,7 @@ const BATCHED_SINCE: i16 = 4;
 /// The FindCoordinator key type for a group id.
 const GROUP: i8 = 0;
 /// The FindCoordinator key type for a transactional id.
-pub(crate) const TRANSACTION: i8 = 1;
+const TRANSACTION: i8 = 1;
 
 pub(crate) fn answer(
     node: &Node,

@@ -34,7 +34,7 @@ const CONSUMER: &str = "consumer";
 
 /// The state of a group, with Kafka's names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum GroupState {
+pub(crate) enum GroupState {
     /// The group has no members, but may have offsets.
     Empty,
     /// The group is waiting for all members to join.
@@ -117,7 +117,7 @@ pub(crate) enum Purpose {
 
 impl GroupState {
     /// Returns Kafka's name for the state.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
             Self::PreparingRebalance => "PreparingRebalance",

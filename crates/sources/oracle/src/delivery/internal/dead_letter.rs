@@ -17,7 +17,7 @@ const WITHHELD: &str = "(withheld: the table has excluded or masked columns)";
 
 /// The reason for a dead letter.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub enum DeadLetterKind {
+pub(crate) enum DeadLetterKind {
     /// A row that cannot be decoded.
     DecodeError,
     /// A row for which LogMiner cannot produce a statement.
@@ -123,7 +123,7 @@ pub(crate) fn has_excluded(layouts: &Layouts, change: &Change) -> bool {
 
 impl Delivery {
     /// Builds the record for a dead letter.
-    pub fn dead_letter(
+    pub(crate) fn dead_letter(
         &self,
         letter: &DeadLetter,
         position: Arc<dyn Position>,

@@ -14,7 +14,7 @@ use crate::delivery::output::Delivery;
 
 /// The reason for a heartbeat.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum HeartbeatReason {
+pub(crate) enum HeartbeatReason {
     /// The task is starting and stores its position before any change.
     Start,
     /// No other record carries the current position, for example because nothing was delivered
@@ -24,7 +24,7 @@ pub enum HeartbeatReason {
 
 /// The content of a heartbeat record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Heartbeat {
+pub(crate) struct Heartbeat {
     /// The reason for this heartbeat.
     pub reason: HeartbeatReason,
     /// The SCN from which a restart would read redo.
@@ -67,7 +67,7 @@ impl Delivery {
     }
 
     /// Builds the record for a heartbeat.
-    pub fn heartbeat(
+    pub(crate) fn heartbeat(
         &self,
         heartbeat: &Heartbeat,
         position: Arc<dyn Position>,

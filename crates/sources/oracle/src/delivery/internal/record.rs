@@ -5,7 +5,7 @@ use bytes::Bytes;
 use highwater_connector::Json;
 
 /// Maximum length of a string in an internal record, in characters.
-pub(crate) const LONGEST_TEXT: usize = 2_000;
+const LONGEST_TEXT: usize = 2_000;
 
 /// Builder of a JSON object that omits members without a value.
 #[derive(Debug, Default)]

@@ -2,7 +2,7 @@
 
 pub mod inventory;
 pub mod plan;
-pub mod safe_end;
+pub(crate) mod safe_end;
 pub mod survey;
 pub mod topology;
 pub mod window;

@@ -42,7 +42,7 @@ impl Plan {
 
     /// Returns the parameters for starting LogMiner. If `is_range_mode` is true, no logs are
     /// passed, and LogMiner finds them from the SCN range.
-    pub fn mining_start(&self, is_range_mode: bool) -> MiningStart {
+    pub(crate) fn mining_start(&self, is_range_mode: bool) -> MiningStart {
         let end = match self.mined_until {
             Scn::MAX => Scn::MAX,
             until => until.previous(),

@@ -22,7 +22,7 @@ use crate::mining::settings::CaptureMode;
 /// In archive-only mode, the bound is the SCN up to which every thread has archived its redo. On a
 /// standby, the bound never exceeds the applied SCN, because the standby's dictionary has no newer
 /// definitions.
-pub fn safe_end(
+pub(crate) fn safe_end(
     inventory: &Inventory,
     capture: CaptureMode,
     is_standby: bool,

@@ -58,7 +58,7 @@ impl Topology {
     ///
     /// # Errors
     /// Fails with CDC-5001.
-    pub fn check_marks(&self, marks: &Marks) -> Result<(), OracleError> {
+    pub(crate) fn check_marks(&self, marks: &Marks) -> Result<(), OracleError> {
         match marks {
             Marks::AnyThread(_) if self.enabled.len() > 1 => Err(topology_error(
                 format!(

@@ -12,7 +12,7 @@ const MAX_TIMEOUTS: u32 = 3;
 /// The number of logs that one LogMiner query (a mining step) reads. It grows after a fast step and
 /// shrinks after a timeout. The unit is logs, because an SCN range can hold any amount of redo.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Window {
+pub(crate) struct Window {
     logs: u32,
     max: u32,
     target: Duration,
@@ -22,13 +22,8 @@ pub struct Window {
 impl Window {
     /// Creates a limit of one log per mining step. The limit grows up to `max_logs` while steps
     /// take less than `target`.
-    pub fn new(max_logs: u32, target: Duration) -> Self {
+    pub(crate) fn new(max_logs: u32, target: Duration) -> Self {
         Self { logs: 1, max: max_logs.max(1), target, time_outs: 0 }
-    }
-
-    /// Returns the number of logs for the next step.
-    pub const fn logs(&self) -> u32 {
-        self.logs
     }
 
     /// Returns the SCN at which the next mining step ends. The step ends after the allowed number
@@ -36,7 +31,7 @@ impl Window {
     ///
     /// Logs of all threads count if they end strictly between `from` and `safe_end`. Logs with the
     /// same end SCN count as one.
-    pub fn end<'a>(
+    pub(crate) fn end<'a>(
         &self,
         from: Scn,
         safe_end: Scn,
@@ -49,7 +44,7 @@ impl Window {
 
     /// Records a completed mining step. If the step was fast, doubles the number of logs that the
     /// next step may read.
-    pub fn completed(&mut self, took: Duration) {
+    pub(crate) fn completed(&mut self, took: Duration) {
         self.time_outs = 0;
         if took < self.target {
             self.logs = self.logs.saturating_mul(2).min(self.max);
@@ -61,7 +56,7 @@ impl Window {
     ///
     /// # Errors
     /// Fails with CDC-4003 after three such steps in a row on a single log.
-    pub fn timed_out(&mut self, reason: &str) -> Result<(), OracleError> {
+    pub(crate) fn timed_out(&mut self, reason: &str) -> Result<(), OracleError> {
         if self.logs > 1 {
             self.logs /= 2;
             return Ok(());
@@ -108,18 +103,18 @@ mod tests {
         let mut window = window(1);
         let sizes = [2, 4, 8, 8].map(|_| {
             window.completed(Duration::from_millis(1999));
-            window.logs()
+            window.logs
         });
         assert_eq!(sizes, [2, 4, 8, 8]);
         window.completed(Duration::from_secs(2));
-        assert_eq!(window.logs(), 8);
+        assert_eq!(window.logs, 8);
     }
 
     #[test]
     fn window_halves_on_timeout_and_fails_after_three_on_one_log() {
         let mut window = window(2);
         assert!(window.timed_out("ORA-01013").is_ok());
-        assert_eq!(window.logs(), 1);
+        assert_eq!(window.logs, 1);
         assert!(window.timed_out("ORA-01013").is_ok());
         assert!(window.timed_out("ORA-01013").is_ok());
         assert_eq!(window.timed_out("ORA-01013").unwrap_err().code, Code::MiningStalled);

@@ -219,13 +219,13 @@ fn earlier_commit_with_the_key_of_a_released_transaction_passes() {
 #[test]
 fn snapshot_and_signal_fields_appear_in_later_positions() {
     let mut progress = start(first(1), 1);
-    progress.set_snapshot(Some("{}".to_owned()));
-    progress.set_signal_offset(Some(4));
-    progress.set_snapshot_pending(Some("HR.JOBS".to_owned()));
+    progress.base().snapshot = Some("{}".to_owned());
+    progress.base().signal_offset = Some(4);
+    progress.base().snapshot_pending = Some("HR.JOBS".to_owned());
     let offset = progress.position().write();
     let said = fields(&offset, ["snapshot", "signal_offset", "snapshot_pending", "threads"]);
     assert_eq!(said, [json!("{}"), json!(4), json!("HR.JOBS"), Value::Null]);
-    progress.set_snapshot_pending(None);
+    progress.base().snapshot_pending = None;
     assert_eq!(progress.position().write().text("snapshot_pending"), None);
 }
 

@@ -51,7 +51,7 @@ impl<'a> ChunkRecords<'a> {
 
     /// Returns the table versions that the changes written since the last call refer to. The caller
     /// must store these versions, because restoring the journal chunk after a restart needs them.
-    pub fn take_versions(&mut self) -> BTreeSet<(Arc<TableName>, u32)> {
+    pub(crate) fn take_versions(&mut self) -> BTreeSet<(Arc<TableName>, u32)> {
         std::mem::take(&mut self.versions)
     }
 

@@ -12,7 +12,7 @@ use crate::transaction::spill::frame::Frame;
 use crate::{OracleError, RedoAddress, RedoPoint, RedoThread, Scn, TransactionKey};
 
 /// The parts of the stored position that the journal loader needs.
-pub trait StoredPosition {
+pub(crate) trait StoredPosition {
     /// Returns the position's journal generation, the number of the task run that stored it.
     fn generation(&self) -> u64;
 
@@ -27,7 +27,7 @@ pub trait StoredPosition {
 /// An index of the chunks in the journal topic, built in the first of two passes over the topic.
 /// The last record for a key wins.
 #[derive(Debug)]
-pub struct JournalIndex {
+pub(crate) struct JournalIndex {
     server: String,
     chunks: BTreeMap<ChunkKey, IndexedChunk>,
 }
@@ -45,7 +45,7 @@ type ChunkId = (TransactionKey, u32);
 
 /// Counts of the unneeded journal chunks, by reason.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct StaleChunks {
+pub(crate) struct StaleChunks {
     /// Number of journal chunks written by a task run that never stored a position.
     pub unacknowledged: u64,
     /// Number of journal chunks that a later task run wrote again.
@@ -58,7 +58,7 @@ pub struct StaleChunks {
 
 /// Summary of a transaction that a start restores from the journal, for operators.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Returning {
+pub(crate) struct Returning {
     /// The transaction's key.
     pub key: TransactionKey,
     /// The user who began the transaction, if the redo records it.
@@ -76,7 +76,7 @@ pub struct Returning {
 /// The result of the first pass over the journal topic: the records that a restart needs. It is
 /// used in the second pass to decode the changes and undo rows of those records.
 #[derive(Debug)]
-pub struct JournalPlan {
+pub(crate) struct JournalPlan {
     /// Valid chunks that have not been read yet.
     unread: BTreeMap<ChunkId, (ChunkKey, IndexedChunk)>,
     transactions: HashMap<TransactionKey, Journaled>,
@@ -87,7 +87,7 @@ pub struct JournalPlan {
 
 impl JournalIndex {
     /// Creates an empty index for the connector with this `cdc.topic.prefix`.
-    pub fn new(server: impl Into<String>) -> Self {
+    pub(crate) fn new(server: impl Into<String>) -> Self {
         Self { server: server.into(), chunks: BTreeMap::new() }
     }
 
@@ -96,7 +96,7 @@ impl JournalIndex {
     ///
     /// # Errors
     /// Fails with CDC-4002 if the record cannot be parsed.
-    pub fn add(&mut self, place: u64, record: &JournalRecord) -> Result<(), OracleError> {
+    pub(crate) fn add(&mut self, place: u64, record: &JournalRecord) -> Result<(), OracleError> {
         let key = ChunkKey::decode(&record.key)?;
         if key.server != self.server {
             return Ok(());
@@ -116,7 +116,7 @@ impl JournalIndex {
     ///
     /// # Errors
     /// Fails with CDC-4002 if a transaction has a missing chunk.
-    pub fn plan(
+    pub(crate) fn plan(
         self,
         position: &dyn StoredPosition,
         now: Instant,
@@ -215,22 +215,22 @@ impl JournalPlan {
     /// The task must emit these tombstones before any other record, with the position that it
     /// loaded at startup. Storing a position of the new run first could make the obsolete records
     /// appear valid.
-    pub fn tombstones(&self) -> &[JournalRecord] {
+    pub(crate) fn tombstones(&self) -> &[JournalRecord] {
         &self.tombstones
     }
 
     /// Returns the counts of stale chunks, by reason.
-    pub const fn stale(&self) -> StaleChunks {
+    pub(crate) const fn stale(&self) -> StaleChunks {
         self.stale
     }
 
     /// Returns the keys of the transactions to restore.
-    pub fn transactions(&self) -> impl Iterator<Item = TransactionKey> + '_ {
+    pub(crate) fn transactions(&self) -> impl Iterator<Item = TransactionKey> + '_ {
         self.transactions.keys().copied()
     }
 
     /// Returns summaries of the transactions to restore. Call it before the first call of `frames`.
-    pub fn returning(&self) -> Vec<Returning> {
+    pub(crate) fn returning(&self) -> Vec<Returning> {
         let firsts = self.unread.values().filter(|(key, _)| key.number == 0);
         let summarize = |(key, IndexedChunk { head, .. }): &(ChunkKey, IndexedChunk)| {
             let Journaled { chunks, last, changes, .. } =
@@ -256,7 +256,7 @@ impl JournalPlan {
 
     /// Returns the START rows of the transactions to restore. They must be added to the buffer
     /// before the transactions' changes.
-    pub fn starts(&self) -> &[(TransactionKey, Start)] {
+    pub(crate) fn starts(&self) -> &[(TransactionKey, Start)] {
         &self.starts
     }
 
@@ -266,7 +266,7 @@ impl JournalPlan {
     ///
     /// # Errors
     /// Fails with CDC-4002 if the chunk is corrupt.
-    pub fn frames(
+    pub(crate) fn frames(
         &mut self,
         place: u64,
         record: &JournalRecord,
@@ -305,7 +305,7 @@ impl JournalPlan {
     ///
     /// # Errors
     /// Fails with CDC-4002 if a valid chunk was not seen in the second pass.
-    pub fn into_journal(
+    pub(crate) fn into_journal(
         self,
         settings: JournalSettings,
         generation: u64,

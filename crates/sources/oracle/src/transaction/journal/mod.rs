@@ -163,7 +163,7 @@ impl Journal {
 
     /// Returns true if a mined row was already restored from the journal and must be skipped. Call
     /// it once per row, in order.
-    pub fn has_row(&mut self, key: TransactionKey, row: &RedoPoint) -> bool {
+    pub(crate) fn has_row(&mut self, key: TransactionKey, row: &RedoPoint) -> bool {
         let restored = self.open.get_mut(&key).map(|journaled| &mut journaled.restored);
         let restored = restored.and_then(|restored| restored.get_mut(&row.thread));
         restored.zip(row.address).is_some_and(|(restored, address)| restored.has(address))
@@ -237,7 +237,7 @@ impl Journal {
     ///
     /// The tombstones must carry the position from before the ROLLBACK row. A restart that still
     /// finds some of the chunks then reads that row again.
-    pub fn rolled_back(&mut self, key: TransactionKey) -> Vec<JournalRecord> {
+    pub(crate) fn rolled_back(&mut self, key: TransactionKey) -> Vec<JournalRecord> {
         let journaled = self.open.remove(&key);
         journaled.map_or_else(Vec::new, |journaled| self.tombstones_of(key, &journaled.chunks))
     }
@@ -250,7 +250,7 @@ impl Journal {
 
     /// Returns tombstones for the chunks of transactions whose end is now covered by a stored
     /// position, and forgets those transactions.
-    pub fn tombstones(
+    pub(crate) fn tombstones(
         &mut self,
         mut is_stored: impl FnMut(TransactionKey, End) -> bool,
     ) -> Vec<JournalRecord> {
@@ -265,7 +265,7 @@ impl Journal {
 
     /// Returns the redo positions that a restart needs for finished transactions whose records are
     /// still in the journal topic. The stored offset must not advance past these positions.
-    pub fn open_bounds(&self) -> impl Iterator<Item = RedoPoint> + '_ {
+    pub(crate) fn open_bounds(&self) -> impl Iterator<Item = RedoPoint> + '_ {
         self.ended.values().flat_map(|ended| ended.bounds.iter().copied())
     }
 

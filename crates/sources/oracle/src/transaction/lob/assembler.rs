@@ -41,7 +41,7 @@ pub struct LobSettings {
 /// follows all changes already returned for the transaction. A restart must read the redo from the
 /// first row of the unfinished change.
 #[derive(Debug)]
-pub struct LobAssembler {
+pub(crate) struct LobAssembler {
     content_limit: ContentLimit,
     transactions: HashMap<TransactionKey, Assembly>,
 }
@@ -77,7 +77,7 @@ struct Located {
 
 impl LobAssembler {
     /// Creates an assembler with no open changes.
-    pub fn new(settings: LobSettings) -> Self {
+    pub(crate) fn new(settings: LobSettings) -> Self {
         let content_limit = match settings.mode {
             LobMode::Skip => ContentLimit::Nothing,
             LobMode::Inline | LobMode::Reselect => ContentLimit::UpTo(settings.max_bytes),
@@ -87,7 +87,7 @@ impl LobAssembler {
 
     /// Processes a row of a table with large objects, or a row with a placeholder ROWID. Returns
     /// the changes that are now complete, in redo order.
-    pub fn row(&mut self, key: TransactionKey, piece: RowPiece) -> Vec<Change> {
+    pub(crate) fn row(&mut self, key: TransactionKey, piece: RowPiece) -> Vec<Change> {
         let open = self.transactions.remove(&key).and_then(|assembly| assembly.open);
         match open {
             Some(mut open) if open.is_completed_by(&piece) => {
@@ -117,7 +117,7 @@ impl LobAssembler {
     }
 
     /// Processes a large object row. Returns the changes that are now complete, in redo order.
-    pub fn lob(&mut self, key: TransactionKey, piece: LobPiece) -> Vec<Change> {
+    pub(crate) fn lob(&mut self, key: TransactionKey, piece: LobPiece) -> Vec<Change> {
         let content_limit = self.content_limit;
         self.transactions.entry(key).or_default().lob(piece, content_limit)
     }
@@ -157,25 +157,26 @@ impl LobAssembler {
     /// Finishes and returns the change that is being assembled for a transaction. Call it before
     /// any unrelated row of the transaction, such as one of a table without large objects, an undo
     /// row or the COMMIT.
-    pub fn close(&mut self, key: TransactionKey) -> Option<Change> {
+    pub(crate) fn close(&mut self, key: TransactionKey) -> Option<Change> {
         self.transactions.remove(&key)?.open.map(OpenChange::close)
     }
 
     /// Drops the unfinished change of a transaction that was rolled back or discarded.
-    pub fn forget(&mut self, key: TransactionKey) {
+    pub(crate) fn forget(&mut self, key: TransactionKey) {
         self.transactions.remove(&key);
     }
 
     /// Returns each transaction with a change that is still being assembled, and the redo position
     /// at which that change starts. No restart may begin after such a position.
-    pub fn open(&self) -> impl Iterator<Item = (TransactionKey, RedoPoint)> + '_ {
+    pub(crate) fn open(&self) -> impl Iterator<Item = (TransactionKey, RedoPoint)> + '_ {
         let begin = |(key, assembly): (&TransactionKey, &Assembly)| Some((*key, assembly.begin()?));
         self.transactions.iter().filter_map(begin)
     }
 
     /// Returns the memory used by the texts and values of open changes, in bytes. A transaction
     /// uses at most `cdc.lob.max.bytes` for each large object of one row.
-    pub fn bytes(&self) -> u64 {
+    #[cfg(test)]
+    pub(crate) fn bytes(&self) -> u64 {
         let open = self.transactions.values().filter_map(|assembly| assembly.open.as_ref());
         open.map(OpenChange::bytes).sum()
     }

@@ -82,6 +82,7 @@ impl OpenChange {
     }
 
     /// Returns the memory used by the change's texts and values, in bytes.
+    #[cfg(test)]
     pub(crate) fn bytes(&self) -> u64 {
         let texts = self.change.sql.len() + self.change.row_id.len();
         texts as u64 + self.written.iter().map(|lob| lob.content.bytes()).sum::<u64>()

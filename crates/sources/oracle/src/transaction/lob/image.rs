@@ -3,7 +3,7 @@
 
 /// The value of a column that is not a large object.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum ImageValue {
+pub(crate) enum ImageValue {
     /// NULL.
     Null,
     /// The literal's text as it appears in the redo. Numbers and times are text too.

@@ -5,7 +5,7 @@ use crate::Change;
 
 /// The content type of a large object.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum LobKind {
+pub(crate) enum LobKind {
     /// A CLOB or NCLOB: offsets and amounts count code points.
     Text,
     /// A BLOB: offsets and amounts count bytes.
@@ -16,7 +16,7 @@ pub enum LobKind {
 
 /// A large object column.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct LobTarget {
+pub(crate) struct LobTarget {
     /// The column's name.
     pub column: String,
     /// The column's content type.
@@ -27,7 +27,7 @@ pub struct LobTarget {
 
 /// The literal for a large object in a statement.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum LobLiteral {
+pub(crate) enum LobLiteral {
     /// `NULL`.
     Null,
     /// `EMPTY_CLOB()` or `EMPTY_BLOB()`. It also represents a locator whose content is in other
@@ -43,7 +43,7 @@ pub enum LobLiteral {
 
 /// An assignment to a large object column in a statement.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct LobAssignment {
+pub(crate) struct LobAssignment {
     /// The column.
     pub target: LobTarget,
     /// The assigned literal.
@@ -53,7 +53,7 @@ pub struct LobAssignment {
 /// A parsed INSERT or UPDATE on a table with large object columns. Later redo rows may add large
 /// object values to it. Undo rows are never represented by this type.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct RowPiece {
+pub(crate) struct RowPiece {
     /// The change made from this row.
     pub change: Change,
     /// The columns of the WHERE clause.
@@ -66,7 +66,7 @@ pub struct RowPiece {
 
 /// Identifies the large object that a PL/SQL block writes.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct LobHead {
+pub(crate) struct LobHead {
     /// The object's column.
     pub target: LobTarget,
     /// The columns of the block's WHERE clause.
@@ -75,7 +75,7 @@ pub struct LobHead {
 
 /// A `LOB_WRITE`, `LOB_TRIM`, `LOB_ERASE` or locator row.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct LobPiece {
+pub(crate) struct LobPiece {
     /// The UPDATE to create if this redo row starts a new change instead of continuing the current
     /// one. Its SQL is the row's PL/SQL block, and its ROWID is the one that LogMiner reported.
     pub change: Change,
@@ -88,7 +88,7 @@ pub struct LobPiece {
 
 /// An operation on a large object. Offsets count from 1, as in `DBMS_LOB`.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum LobEdit {
+pub(crate) enum LobEdit {
     /// Selects the object's locator.
     Locator,
     /// `DBMS_LOB.WRITE`.
@@ -128,7 +128,7 @@ pub enum LobEdit {
 
 /// The data that a `DBMS_LOB.WRITE` call writes.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum LobData {
+pub(crate) enum LobData {
     /// Text for a CLOB or NCLOB.
     Text(String),
     /// Bytes for a BLOB.

@@ -38,7 +38,7 @@ pub fn object_prefix(number: u64) -> String {
 /// Returns a synthetic ROWID for a change that begins at `at`: the placeholder followed by the redo
 /// address. It depends only on the redo, so a change that is mined again gets the same ID. It is
 /// never published.
-pub fn synthetic(at: &RedoPoint) -> Box<str> {
+pub(crate) fn synthetic(at: &RedoPoint) -> Box<str> {
     let id = match at.address {
         Some(address) => format!("{PLACEHOLDER}#{address}"),
         None => format!("{PLACEHOLDER}#{}", at.scn),

@@ -153,7 +153,7 @@ impl Frame {
 }
 
 /// Writes a change as a frame.
-pub fn encode_change(change: &Change, tables: &mut TableDictionary, out: &mut Vec<u8>) {
+pub(crate) fn encode_change(change: &Change, tables: &mut TableDictionary, out: &mut Vec<u8>) {
     let table = tables.number(&change.table);
     let image = if change.image == Image::Locator { LOCATOR } else { 0 };
     out.reserve(HEADER + 64 + change.row_id.len() + change.sql.len());
@@ -169,7 +169,7 @@ pub fn encode_change(change: &Change, tables: &mut TableDictionary, out: &mut Ve
 }
 
 /// Writes an undo as a frame.
-pub fn encode_undo(undo: &Undo, tables: &mut TableDictionary, out: &mut Vec<u8>) {
+pub(crate) fn encode_undo(undo: &Undo, tables: &mut TableDictionary, out: &mut Vec<u8>) {
     let table = tables.number(&undo.table);
     put_frame(out, |out| {
         put_head(UNDO | verb_bits(undo.verb), table, &undo.row_id, &undo.at, out);

@@ -219,7 +219,7 @@ impl LoggedChanges {
 /// Iterator over a transaction's frames, oldest first: all changes, including undone ones, and the
 /// undos.
 #[derive(Debug)]
-pub struct Frames<'a> {
+pub(crate) struct Frames<'a> {
     reader: FrameReader<&'a Vec<u8>>,
     tables: &'a TableDictionary,
 }

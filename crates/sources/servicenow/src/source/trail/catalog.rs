@@ -49,7 +49,7 @@ fn literal_table_name(pattern: &str) -> Option<String> {
 }
 
 /// Returns the names of all tables of the instance that the user may see.
-pub(super) async fn all_tables(client: &Client, settings: &Settings) -> Result<Vec<String>, Error> {
+async fn all_tables(client: &Client, settings: &Settings) -> Result<Vec<String>, Error> {
     let mut objects = settings.table("sys_db_object")?;
     objects.columns = vec![ID.to_owned(), "name".to_owned()];
     let mut scan = Scan::new(objects, None);
