@@ -232,6 +232,15 @@ impl CopyState {
         Self { stop: Some(stop), ..self }.after(CopyEvent::Skipped)
     }
 
+    /// Ends a stop without a read, so a copy remains incomplete. A table that waited for a claim has
+    /// no copy. The source reads no partitioned table either, and each partition has its own stop.
+    fn without_read(self) -> Self {
+        match self.stop.as_ref().and_then(|stop| stop.claim.as_ref()) {
+            Some(claim) if !claim.is_rename => Self::default(),
+            _ => Self { stop: None, ..self },
+        }
+    }
+
     fn repetition_after(&self, event: CopyEvent) -> Option<Repetition> {
         match event {
             CopyEvent::MissedCopy { now_s, .. } => {
@@ -379,10 +388,10 @@ impl Target {
         self.replace_state(table, state, &CopyState { stop, ..state.clone() }).await
     }
 
-    /// Removes the stop of a table for which no read will come. The table remains incomplete.
+    /// Removes the stop of a table for which no read will come.
     pub(crate) async fn end_stop(&mut self, table: &str) -> Result<()> {
         let Some(old) = self.defects().await?.remove(table) else { return Ok(()) };
-        self.replace_state(table, &old, &CopyState { stop: None, ..old.clone() }).await
+        self.replace_state(table, &old, &old.clone().without_read()).await
     }
 
     /// Removes the states that only say that the source table `id` waits for a claim, except that of the
@@ -478,6 +487,7 @@ mod tests {
 
     use super::CopyEvent::{Created, MissedChange, Missing, Skipped, SnapshotEnd};
     use super::*;
+    use crate::shared::target::PendingClaim;
 
     /// Returns the events with which the sink records an event of the shared rules.
     fn own_events(event: &shared::CopyEvent) -> Vec<CopyEvent> {
@@ -488,6 +498,21 @@ mod tests {
             shared::CopyEvent::Damaged(_) => vec![CopyEvent::MissedAction],
             shared::CopyEvent::RowNotFound => vec![MissedChange],
             shared::CopyEvent::PositionChanged => vec![CopyEvent::PositionChanged],
+        }
+    }
+
+    #[test]
+    fn without_a_read_only_a_table_that_has_a_copy_stays_incomplete() {
+        let claim = |is_rename| {
+            let table = TableName { schema: None, table: "notes".to_owned() };
+            TableStop::of_claim("1", PendingClaim { table, is_rename })
+        };
+        let ended = |stop| CopyState::default().with_stop(stop).without_read();
+
+        assert_eq!(ended(claim(false)), CopyState::default());
+        for stop in [claim(true), TableStop::default()] {
+            let state = ended(stop);
+            assert_eq!((state.defect, state.stop), (Some(Defect::MissedChanges), None));
         }
     }
 
