@@ -62,7 +62,7 @@ MAY_USE = {
 TOP = "highwater"
 # What a crate's tests alone may use besides: the embedded log stands in for a cluster, and a test for one
 # that answers as it says; a simulated database stands in for Oracle, a simulated instance for ServiceNow.
-TESTS_MAY_USE = {"broker", "conformance", "storage", "oracle-double", "oracle-driver", "oracle-sim", "protocol", "servicenow-sim", "test-broker", "testkit", "workspace-hack"}
+TESTS_MAY_USE = {"broker", "conformance", "storage", "oracle-double", "oracle-driver", "oracle-sim", "protocol", "servicenow-sim", "sink-conformance", "test-broker", "testkit", "workspace-hack"}
 # The plans of sources are tested with the real syntaxes of their URLs.
 TESTS_MAY_ALSO_USE = {"pipeline": SYSTEMS}
 

@@ -12,8 +12,8 @@
 //! batch to one change per key.
 //!
 //! No rollback is required. After any failure the destination is dropped, and the next task claims
-//! the checkpoints again. [`conformance`] has the scenarios that every sink must pass, and
-//! `testing/examples/json-destination` is a complete example.
+//! the checkpoints again. `testing/e2e/sink-conformance` has the scenarios that every sink must pass,
+//! and `testing/examples/json-destination` is a complete example.
 //!
 //! ```
 //! use highwater_connector::SinkTask;
@@ -27,7 +27,6 @@
 
 mod change;
 mod checkpoint;
-pub mod conformance;
 mod destination;
 mod direct;
 mod entry;
@@ -50,7 +49,7 @@ pub use checkpoint::StoredCheckpoint;
 pub use destination::{Destination, Traffic, Written};
 pub use direct::{Receipt, RowStream, Sequel, TableOffer, TakenOffer, offer_id};
 pub use entry::Entry;
-pub use policy::CommitPolicy;
+pub use policy::{BATCH_BYTES, CommitPolicy};
 pub use progress::{Reporter, rebuilds_of};
 pub use reader::{Decoded, Reader};
 pub use rebuild::Rebuilds;

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use crate::Entry;
 
 /// The default size of the records in one batch, and in the queue, in bytes.
-pub(crate) const BATCH_BYTES: usize = 4 << 20;
+pub const BATCH_BYTES: usize = 4 << 20;
 
 /// The minimum number of bytes that a record occupies. It limits how many small records can wait.
 pub(crate) const MIN_RECORD_BYTES: usize = 256;

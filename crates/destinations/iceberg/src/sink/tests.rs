@@ -8,8 +8,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use highwater_connector::{AllowedPaths, SinkConnector as _};
+use highwater_sink_conformance::{self as conformance, Scenario, Subject};
 use highwater_sink_task::Store;
-use highwater_sink_task::conformance::{self, Scenario, Subject};
 use tempfile::TempDir;
 
 use super::IcebergStore;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use highwater_kafka_client::ReadRecord;
+use highwater_sink_conformance::{self as conformance, Scenario, Subject};
 use highwater_sink_task::Store;
-use highwater_sink_task::conformance::{self, Scenario, Subject};
 use highwater_test_broker::{BrokerSettings, TestBroker};
 use serde_json::Value;
 use tempfile::TempDir;

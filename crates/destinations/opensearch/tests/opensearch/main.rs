@@ -8,8 +8,8 @@ use highwater_connector::Config;
 use highwater_keyed_sink::keyed::KeyedSink;
 use highwater_keyed_sink::kind::{Access, StoreKind as _};
 use highwater_opensearch::OpenSearchKind;
+use highwater_sink_conformance::{self as conformance, Scenario, Subject};
 use highwater_sink_task::Store;
-use highwater_sink_task::conformance::{self, Scenario, Subject};
 use highwater_testkit::SearchServer;
 use serde_json::Value;
 

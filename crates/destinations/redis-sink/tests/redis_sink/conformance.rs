@@ -1,8 +1,8 @@
 //! The scenarios that every destination must pass.
 
 use highwater_keyed_sink::keyed::KeyedSink;
+use highwater_sink_conformance::{self as conformance, Scenario, Subject};
 use highwater_sink_task::Store;
-use highwater_sink_task::conformance::{self, Scenario, Subject};
 use highwater_testkit::RedisServer;
 use serde_json::Value;
 

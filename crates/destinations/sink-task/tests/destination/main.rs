@@ -7,8 +7,8 @@ mod task;
 
 use std::time::Duration;
 
+use highwater_sink_conformance::{self as conformance, Scenario};
 use highwater_sink_task::CommitPolicy;
-use highwater_sink_task::conformance::{self, Scenario};
 
 use crate::memory::Memory;
 

@@ -9,7 +9,7 @@ use highwater_cdc::decode::{ChangeEvent, Operation};
 use highwater_connector::{
     ConnectorError, ErrorKind, Hw, LogRecord, SinkContext, SinkRecord, TopicPartition,
 };
-use highwater_sink_task::conformance::Subject;
+use highwater_sink_conformance::Subject;
 use highwater_sink_task::{
     Claim, CommitPolicy, Decoded, Destination, Entry, ErrorCodes, Reader, Reporter, Round, Store,
     Written,

@@ -5,8 +5,8 @@
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use highwater_connector::{ConfigKey, Importance, KeyType, SinkConnector as _, keys};
+use highwater_sink_conformance::{self as conformance, Scenario, Subject};
 use highwater_sink_task::Store;
-use highwater_sink_task::conformance::{self, Scenario, Subject};
 use highwater_sql_sink::SqlSinkConnector;
 use highwater_testkit::{PostgresServer, mysql};
 use tokio_postgres::Client;

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 
 use highwater_example_destination::JsonStore;
 use highwater_keyed_sink::keyed::KeyedSink;
+use highwater_sink_conformance::{self as conformance, Scenario, Subject};
 use highwater_sink_task::Store;
-use highwater_sink_task::conformance::{self, Scenario, Subject};
 use serde_json::Value;
 use tempfile::TempDir;
 

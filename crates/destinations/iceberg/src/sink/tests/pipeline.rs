@@ -12,8 +12,8 @@ use highwater_connector::{
     Column, ConnectorError, Generation, HW_HEADER, Hw, LogRecord, Receipt, SinkContext, SinkRecord,
     SinkTask as _, SourceBarrier, TableDescription, TableIdentity, TopicPartition,
 };
+use highwater_sink_conformance::Subject as _;
 use highwater_sink_task::ApplyTask;
-use highwater_sink_task::conformance::Subject as _;
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;

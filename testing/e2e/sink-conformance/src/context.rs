@@ -12,17 +12,17 @@ use parking_lot::Mutex;
 use crate::Result;
 
 /// The offsets of the records in the dead-letter topic.
-pub(super) type DeadLetters = Arc<Mutex<BTreeSet<i64>>>;
+pub(crate) type DeadLetters = Arc<Mutex<BTreeSet<i64>>>;
 
 #[derive(Default)]
-pub(super) struct ScenarioContext {
-    pub(super) topic_id: u32,
-    pub(super) descriptions: Vec<TableDescription>,
+pub(crate) struct ScenarioContext {
+    pub(crate) topic_id: u32,
+    pub(crate) descriptions: Vec<TableDescription>,
     /// `None` if bad records are not tolerated.
-    pub(super) dead_letters: Option<DeadLetters>,
+    pub(crate) dead_letters: Option<DeadLetters>,
     /// The dead letters that a crash would lose.
-    pub(super) unflushed: Mutex<BTreeSet<i64>>,
-    pub(super) rewound: Mutex<Option<i64>>,
+    pub(crate) unflushed: Mutex<BTreeSet<i64>>,
+    pub(crate) rewound: Mutex<Option<i64>>,
 }
 
 #[async_trait]

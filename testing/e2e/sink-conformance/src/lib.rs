@@ -14,10 +14,13 @@ mod worker;
 
 use std::sync::Arc;
 
+use highwater_sink_task::Store;
+
 use self::crash::Countdown;
 pub use self::scenarios::Scenario;
 use self::worker::Worker;
-use crate::Store;
+
+type Result<T> = std::result::Result<T, highwater_connector::ConnectorError>;
 
 /// A target under test. The source's tables are `public.t (id integer PRIMARY KEY, note text)` and
 /// `public.bag (note text)`. One scenario renames `t` to `renamed`.

@@ -5,32 +5,32 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use async_trait::async_trait;
 use highwater_connector::{ConnectorError, ErrorKind, SinkContext, TopicPartition};
-
-use crate::selection::Selection;
-use crate::{
-    Claim, CommitPolicy, Destination, Entry, ErrorCodes, Reporter, Result, Round, Store, Traffic,
-    Written,
+use highwater_sink_task::selection::Selection;
+use highwater_sink_task::{
+    Claim, CommitPolicy, Destination, Entry, ErrorCodes, Reporter, Round, Store, Traffic, Written,
 };
+
+use crate::Result;
 
 /// The code of the injected error.
 const CRASH: &str = "CRASH";
 
 /// Counts the points before and after each call, across tasks, and fails at one of them.
-pub(super) struct Countdown {
-    pub(super) point: Option<usize>,
+pub(crate) struct Countdown {
+    pub(crate) point: Option<usize>,
     passed: AtomicUsize,
 }
 
 impl Countdown {
-    pub(super) fn never() -> Arc<Self> {
+    pub(crate) fn never() -> Arc<Self> {
         Arc::new(Self { point: None, passed: AtomicUsize::new(0) })
     }
 
-    pub(super) fn to(point: usize) -> Arc<Self> {
+    pub(crate) fn to(point: usize) -> Arc<Self> {
         Arc::new(Self { point: Some(point), passed: AtomicUsize::new(0) })
     }
 
-    pub(super) fn has_fired(&self) -> bool {
+    pub(crate) fn has_fired(&self) -> bool {
         self.point.is_some_and(|point| self.passed.load(Ordering::SeqCst) > point)
     }
 
@@ -55,11 +55,11 @@ impl Countdown {
     }
 }
 
-pub(super) struct Crashing<T> {
-    pub(super) inner: T,
-    pub(super) countdown: Arc<Countdown>,
+pub(crate) struct Crashing<T> {
+    pub(crate) inner: T,
+    pub(crate) countdown: Arc<Countdown>,
     /// Replaces a store's own selection.
-    pub(super) selection: Selection,
+    pub(crate) selection: Selection,
 }
 
 // It keeps the default `batch_bytes`, so that a scenario's large transaction spans batches in every store.

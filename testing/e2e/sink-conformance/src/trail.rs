@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 const TOPIC: &str = "shop";
 
-pub(super) fn partition() -> TopicPartition {
+pub(crate) fn partition() -> TopicPartition {
     TopicPartition::new(TOPIC, 0)
 }
 
@@ -36,7 +36,7 @@ fn first_descriptions() -> Vec<TableDescription> {
 
 /// The content of one offset.
 #[derive(Clone)]
-pub(super) enum TrailSlot {
+pub(crate) enum TrailSlot {
     Record(LogRecord),
     /// The last record of a transaction, which the worker withholds.
     HiddenEnd(Hw),
@@ -46,7 +46,7 @@ pub(super) enum TrailSlot {
 
 /// The place of a change in its source transaction.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Then {
+pub(crate) enum Then {
     More,
     Commit,
 }
@@ -59,11 +59,11 @@ struct BagVersion {
 }
 
 #[derive(Default)]
-pub(super) struct Trail {
-    pub(super) slots: Vec<TrailSlot>,
-    pub(super) topic_id: u32,
+pub(crate) struct Trail {
+    pub(crate) slots: Vec<TrailSlot>,
+    pub(crate) topic_id: u32,
     /// The number of line breaks that enlarge each of the following records.
-    pub(super) padding: usize,
+    pub(crate) padding: usize,
     generation: u64,
     position: u64,
     index: u64,
@@ -76,42 +76,42 @@ pub(super) struct Trail {
 }
 
 impl Trail {
-    pub(super) const fn end(&self) -> i64 {
+    pub(crate) const fn end(&self) -> i64 {
         self.slots.len() as i64
     }
 
-    pub(super) fn descriptions(&self) -> Vec<TableDescription> {
+    pub(crate) fn descriptions(&self) -> Vec<TableDescription> {
         first_descriptions().into_iter().chain(self.migrated.clone()).collect()
     }
 
     /// Gives the following records of `t` another description. Only a new task knows it.
-    pub(super) fn migrate(&mut self, edit: impl FnOnce(&mut TableDescription)) {
+    pub(crate) fn migrate(&mut self, edit: impl FnOnce(&mut TableDescription)) {
         let mut description = first_descriptions().remove(0);
         edit(&mut description);
         self.migrated = Some(description);
     }
 
     /// Inserts a row into `bag`.
-    pub(super) fn add(&mut self, note: &str, then: Then) {
+    pub(crate) fn add(&mut self, note: &str, then: Then) {
         self.bag.push(note.to_owned());
         let hw = self.next_position(then);
         self.push("bag", r#""op":"c""#, &Value::Null, &json!({ "note": note }), &hw);
     }
 
     /// Changes `t`. `op` is the envelope's operation.
-    pub(super) fn change(&mut self, op: &str, before: &Value, after: &Value, then: Then) {
+    pub(crate) fn change(&mut self, op: &str, before: &Value, after: &Value, then: Then) {
         let hw = self.next_position(then);
         self.push_for_t(&format!(r#""op":"{op}""#), before, after, hw);
     }
 
     /// Writes a row or a mark of a snapshot of `t`.
-    pub(super) fn snapshot(&mut self, op: &str, row: &Value) {
+    pub(crate) fn snapshot(&mut self, op: &str, row: &Value) {
         let hw = Hw { lane: None, ..self.position() };
         self.push_for_t(&format!(r#""op":"{op}""#), &Value::Null, row, hw);
     }
 
     /// Writes an empty snapshot under the first description of `t`, as a source does after a rename.
-    pub(super) fn empty_former_name(&mut self) {
+    pub(crate) fn empty_former_name(&mut self) {
         let migrated = self.migrated.take();
         self.snapshot("snapshot_begin", &Value::Null);
         self.snapshot("snapshot_end", &Value::Null);
@@ -119,19 +119,19 @@ impl Trail {
     }
 
     /// Writes a gap record of `t`.
-    pub(super) fn gap(&mut self, code: &str) {
+    pub(crate) fn gap(&mut self, code: &str) {
         let hw = self.next_position(Then::Commit);
         self.push_for_t(&format!(r#""op":"gap","code":"{code}""#), &Value::Null, &Value::Null, hw);
     }
 
     /// Ends the source transaction with a record that the worker withholds from the task.
-    pub(super) fn hidden_end(&mut self) {
+    pub(crate) fn hidden_end(&mut self) {
         let hw = self.next_position(Then::Commit);
         self.slots.push(TrailSlot::HiddenEnd(hw));
     }
 
     /// Writes records again, as a source does after a crash.
-    pub(super) fn repeat(&mut self, offsets: Range<usize>) {
+    pub(crate) fn repeat(&mut self, offsets: Range<usize>) {
         for offset in offsets {
             if let TrailSlot::Record(record) = self.slots[offset].clone() {
                 self.slots.push(TrailSlot::Record(LogRecord { offset: self.end(), ..record }));
@@ -140,12 +140,12 @@ impl Trail {
     }
 
     /// Starts the source's positions again, as after an offset reset.
-    pub(super) const fn start_generation(&mut self) {
+    pub(crate) const fn start_generation(&mut self) {
         self.generation += 1;
         self.position = 0;
     }
 
-    pub(super) fn recreate_topic(&mut self) {
+    pub(crate) fn recreate_topic(&mut self) {
         self.topic_id += 1;
         self.slots.clear();
         self.versions = vec![BagVersion { next_offset: 0, rows: self.bag.len() }];
@@ -153,7 +153,7 @@ impl Trail {
 
     /// Returns true if the sorted `notes` are the first rows of `bag`, and include
     /// all transactions before the offset `confirmed`.
-    pub(super) fn allows(&self, notes: &[String], confirmed: i64) -> bool {
+    pub(crate) fn allows(&self, notes: &[String], confirmed: i64) -> bool {
         let mut expected: Vec<_> = self.bag.iter().take(notes.len()).cloned().collect();
         expected.sort();
         let is_lost = |it: &BagVersion| it.next_offset <= confirmed && it.rows > notes.len();
@@ -161,7 +161,7 @@ impl Trail {
     }
 
     /// Returns true if `bag` has this many rows between two source transactions.
-    pub(super) fn is_boundary(&self, rows: usize) -> bool {
+    pub(crate) fn is_boundary(&self, rows: usize) -> bool {
         rows == 0 || self.versions.iter().any(|it| it.rows == rows)
     }
 

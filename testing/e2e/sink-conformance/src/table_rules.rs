@@ -11,10 +11,10 @@ use highwater_cdc::schema::CHANGES_REPLACED;
 use highwater_cdc::{DirectSinks, defaults};
 use serde_json::Value::Null;
 
-use super::Subject;
-use super::scenarios::row;
-use super::trail::Then::{Commit, More};
-use super::worker::Worker;
+use crate::Subject;
+use crate::scenarios::row;
+use crate::trail::Then::{Commit, More};
+use crate::worker::Worker;
 
 const T_IS_INCOMPLETE: Option<&str> = Some("public.t");
 
@@ -33,7 +33,7 @@ fn begin_snapshot_with_row(worker: &mut Worker<'_, impl Subject>, id: i32, note:
 }
 
 /// After a gap of any kind, the table is incomplete until the end of the next snapshot.
-pub(super) async fn gaps(worker: &mut Worker<'_, impl Subject>) {
+pub(crate) async fn gaps(worker: &mut Worker<'_, impl Subject>) {
     insert_two_rows(worker).await;
     let codes = [SKIPPED_ROW, CHANGES_REPLACED, defaults::CODE, DirectSinks::GAP_CODE];
     for (id, code) in (3..).zip(codes) {
@@ -49,7 +49,7 @@ pub(super) async fn gaps(worker: &mut Worker<'_, impl Subject>) {
 }
 
 /// A snapshot with a gap deletes nothing, because the row that it lacks may be the skipped one.
-pub(super) async fn gap_in_snapshot(worker: &mut Worker<'_, impl Subject>) {
+pub(crate) async fn gap_in_snapshot(worker: &mut Worker<'_, impl Subject>) {
     insert_two_rows(worker).await;
     begin_snapshot_with_row(worker, 1, "read");
     worker.trail.gap(SKIPPED_ROW);
@@ -59,7 +59,7 @@ pub(super) async fn gap_in_snapshot(worker: &mut Worker<'_, impl Subject>) {
 }
 
 /// A snapshot without an end repairs nothing. The next snapshot also deletes the rows that it wrote.
-pub(super) async fn cancelled_snapshot(worker: &mut Worker<'_, impl Subject>) {
+pub(crate) async fn cancelled_snapshot(worker: &mut Worker<'_, impl Subject>) {
     insert_two_rows(worker).await;
     worker.trail.gap(SKIPPED_ROW);
     begin_snapshot_with_row(worker, 1, "cancelled");
@@ -75,7 +75,7 @@ pub(super) async fn cancelled_snapshot(worker: &mut Worker<'_, impl Subject>) {
 }
 
 /// A snapshot deletes nothing if its end arrives in a recreated topic, because rows may have been lost.
-pub(super) async fn interrupted_snapshot(worker: &mut Worker<'_, impl Subject>) {
+pub(crate) async fn interrupted_snapshot(worker: &mut Worker<'_, impl Subject>) {
     insert_two_rows(worker).await;
     begin_snapshot_with_row(worker, 1, "read");
     worker.run_until_durable().await;
@@ -88,7 +88,7 @@ pub(super) async fn interrupted_snapshot(worker: &mut Worker<'_, impl Subject>) 
 }
 
 /// A renamed table is incomplete until it has been read under its new name.
-pub(super) async fn renamed_table(worker: &mut Worker<'_, impl Subject>) {
+pub(crate) async fn renamed_table(worker: &mut Worker<'_, impl Subject>) {
     insert_two_rows(worker).await;
     worker.stop().await;
     worker.trail.migrate(|table| {
@@ -109,7 +109,7 @@ pub(super) async fn renamed_table(worker: &mut Worker<'_, impl Subject>) {
 }
 
 /// Another table with the same name is incomplete until its snapshot has deleted the earlier table's rows.
-pub(super) async fn replaced_table(worker: &mut Worker<'_, impl Subject>) {
+pub(crate) async fn replaced_table(worker: &mut Worker<'_, impl Subject>) {
     insert_two_rows(worker).await;
     worker.stop().await;
     worker.trail.migrate(|table| {

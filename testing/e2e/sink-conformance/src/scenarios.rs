@@ -2,16 +2,16 @@
 //! source transactions, each once, and all that the task has confirmed.
 
 use highwater_connector::{Config, ErrorKind};
+use highwater_sink_task::BATCH_BYTES;
+use highwater_sink_task::selection::{EXCLUDED_TABLES, Selection};
 use serde_json::Value::Null;
 use serde_json::{Value, json};
 
-use super::context::DeadLetters;
-use super::trail::Then::{Commit, More};
-use super::trail::{TrailSlot, partition};
-use super::worker::Worker;
-use super::{Subject, table_rules};
-use crate::policy::BATCH_BYTES;
-use crate::selection::{EXCLUDED_TABLES, Selection};
+use crate::context::DeadLetters;
+use crate::trail::Then::{Commit, More};
+use crate::trail::{TrailSlot, partition};
+use crate::worker::Worker;
+use crate::{Subject, table_rules};
 
 /// A promise that every destination keeps.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -76,7 +76,7 @@ impl Scenario {
         Self::ReplacedTable,
     ];
 
-    pub(super) async fn play(self, worker: &mut Worker<'_, impl Subject>) {
+    pub(crate) async fn play(self, worker: &mut Worker<'_, impl Subject>) {
         match self {
             Self::Selection => selection(worker).await,
             Self::RowChanges => row_changes(worker).await,
@@ -98,7 +98,7 @@ impl Scenario {
     }
 }
 
-pub(super) fn row(id: i32, note: &str) -> Value {
+pub(crate) fn row(id: i32, note: &str) -> Value {
     json!({ "id": id, "note": note })
 }
 

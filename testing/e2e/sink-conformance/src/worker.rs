@@ -6,14 +6,15 @@ use std::time::Duration;
 use highwater_connector::{
     ConnectorError, ErrorKind, Retry, SinkFailure, SinkOffsets, SinkRecord, SinkTask,
 };
+use highwater_sink_task::ApplyTask;
+use highwater_sink_task::selection::Selection;
 use tokio::time::{Instant, sleep};
 
-use super::Subject;
-use super::context::{DeadLetters, ScenarioContext};
-use super::crash::{Countdown, Crashing};
-use super::trail::{Trail, TrailSlot, partition};
-use crate::selection::Selection;
-use crate::{ApplyTask, Result};
+use crate::Result;
+use crate::Subject;
+use crate::context::{DeadLetters, ScenarioContext};
+use crate::crash::{Countdown, Crashing};
+use crate::trail::{Trail, TrailSlot, partition};
 
 /// Ends a wait that would never end. It is long, so that a busy machine does not fail a scenario.
 const TIMEOUT: Duration = Duration::from_mins(2);
@@ -23,8 +24,8 @@ const POLL: Duration = Duration::from_millis(10);
 const MAX_RESTARTS: u32 = 2;
 
 /// A task that has opened the trail.
-pub(super) struct RunningTask {
-    pub(super) task: Box<dyn SinkTask>,
+pub(crate) struct RunningTask {
+    pub(crate) task: Box<dyn SinkTask>,
     /// The next offset to deliver.
     position: i64,
     /// The offset that the task last reported as durable.
@@ -64,7 +65,7 @@ impl RunningTask {
     }
 
     /// Delivers the trail until the task fails.
-    pub(super) async fn failure(mut self, trail: &Trail) -> ConnectorError {
+    pub(crate) async fn failure(mut self, trail: &Trail) -> ConnectorError {
         let deadline = Instant::now() + TIMEOUT;
         loop {
             if let Err(error) = self.deliver_next(trail).await {
@@ -76,20 +77,20 @@ impl RunningTask {
     }
 }
 
-pub(super) struct Worker<'a, S> {
-    pub(super) trail: Trail,
-    pub(super) dead_letters: Option<DeadLetters>,
+pub(crate) struct Worker<'a, S> {
+    pub(crate) trail: Trail,
+    pub(crate) dead_letters: Option<DeadLetters>,
     /// The selection of the tasks that start from now on.
-    pub(super) selection: Selection,
-    pub(super) running: Option<RunningTask>,
+    pub(crate) selection: Selection,
+    pub(crate) running: Option<RunningTask>,
     /// The scenario and its crash point, for the message of a failure.
-    pub(super) label: String,
-    pub(super) subject: &'a mut S,
+    pub(crate) label: String,
+    pub(crate) subject: &'a mut S,
     countdown: Arc<Countdown>,
 }
 
 impl<'a, S: Subject> Worker<'a, S> {
-    pub(super) fn new(subject: &'a mut S, countdown: Arc<Countdown>, label: String) -> Self {
+    pub(crate) fn new(subject: &'a mut S, countdown: Arc<Countdown>, label: String) -> Self {
         Self {
             trail: Trail::default(),
             dead_letters: None,
@@ -102,13 +103,13 @@ impl<'a, S: Subject> Worker<'a, S> {
     }
 
     /// Runs until the task reports the whole trail as durable.
-    pub(super) async fn run_until_durable(&mut self) {
+    pub(crate) async fn run_until_durable(&mut self) {
         let end = self.trail.end();
         self.run_until(|running| running.confirmed == end).await.expect(&self.label);
     }
 
     /// Runs until the task has read the whole trail, and waits for the rest of a transaction.
-    pub(super) async fn run_until_holding(&mut self) {
+    pub(crate) async fn run_until_holding(&mut self) {
         let end = self.trail.end();
         let is_holding = |running: &RunningTask| {
             let progress = running.task.progress(&running.accepted());
@@ -118,7 +119,7 @@ impl<'a, S: Subject> Worker<'a, S> {
     }
 
     /// Runs until the whole trail is durable, and the fact `tables_incomplete` has this value.
-    pub(super) async fn run_until_incomplete(&mut self, tables: Option<&str>) {
+    pub(crate) async fn run_until_incomplete(&mut self, tables: Option<&str>) {
         let end = self.trail.end();
         let is_reported = |running: &RunningTask| {
             let facts = running.task.facts();
@@ -129,7 +130,7 @@ impl<'a, S: Subject> Worker<'a, S> {
     }
 
     /// Runs until the task fails by itself.
-    pub(super) async fn fails_with(&mut self, kind: ErrorKind) {
+    pub(crate) async fn fails_with(&mut self, kind: ErrorKind) {
         let end = self.trail.end();
         let error =
             self.run_until(|running| running.confirmed == end).await.expect_err(&self.label);
@@ -137,7 +138,7 @@ impl<'a, S: Subject> Worker<'a, S> {
     }
 
     /// Shuts the task down cleanly.
-    pub(super) async fn stop(&mut self) {
+    pub(crate) async fn stop(&mut self) {
         let Some(RunningTask { mut task, confirmed, .. }) = self.running.take() else { return };
         task.drain(&[partition()]).await;
         task.close(&[partition()]).await;
@@ -146,7 +147,7 @@ impl<'a, S: Subject> Worker<'a, S> {
     }
 
     /// Asserts the table's notes without waiting, because a durable offset promises the rows.
-    pub(super) async fn assert_notes(&mut self, table: &str, sorted: &[&str]) {
+    pub(crate) async fn assert_notes(&mut self, table: &str, sorted: &[&str]) {
         assert_eq!(self.notes(table).await, sorted, "{}: table {table}", self.label);
     }
 
