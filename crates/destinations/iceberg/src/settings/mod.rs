@@ -52,8 +52,8 @@ const KEYS: &[ConfigKey] = &keys! {
     NAME_MAPPING: Choice(&["exact", "lower"]), Some("exact"), Low;
     /// The scope of an error in one table. With `table`, which new pipelines set, the others continue.
     FAILURE_SCOPE: Choice(&["task", "table"]), Some("task"), Low;
-    /// Id of another cluster, whose connector of the same name wrote the tables. The sink takes
-    /// them over, and the other connector stops.
+    /// The id that a refusal prints: that of another cluster or a deleted pipeline, whose connector of
+    /// the same name wrote the tables. The sink takes them over, and the other connector stops.
     REPLACED_CLUSTER: Text, Some(""), Low;
     /// `mirror` keeps each table equal to its source. `history` appends one row for each change.
     WRITE_MODE: Choice(&["mirror", "history"]), Some("mirror"), Medium;
