@@ -14,7 +14,7 @@ Difference = namedtuple("Difference", "kind at judge ours")
 
 # Members that ours has beside Kafka Connect's: one everywhere, and the parts of an error in errors.
 OURS = {"highwater"}
-PARTS_OF_AN_ERROR = {"code", "what", "kept", "do"}
+PARTS_OF_AN_ERROR = {"code", "what", "kept", "do", "advised"}
 # Members whose values say who or when, and those that are prose.
 OWN = {"version", "commit", "kafka_cluster_id", "worker_id", "trace", "last_modified", "documentation", "message"}
 # How the names of keys end whose values are versions of plugins.

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use highwater_connector::remedy::Advice;
 use axum::body::{Body, to_bytes};
 use axum::extract::{FromRequest, FromRequestParts as _, RawPathParams, Request};
 use axum::http::{Method, StatusCode, header};
@@ -45,7 +46,7 @@ impl Failure {
 
     /// Replaces the advice that the REST API gives its clients.
     pub(super) fn set_remedy(&mut self, remedy: &str) {
-        self.error["do"] = remedy.into();
+        self.error = Advice::from(remedy).set_in(self.error.take());
     }
 
     /// Returns the data of a section that shows this error instead of its content.

@@ -90,7 +90,7 @@ pub async fn plan(server: &impl AuditServer, findings: &Findings) -> Result<Plan
     let stops = table_stops(server.api(), &pipeline.sink.name).await?;
     let Some(all_rows) = observation.pipeline.repair_condition else {
         let what = "this source cannot read a table again for only one destination";
-        let remedy = safe(advice(&pipeline, all, &stops, &different).text);
+        let remedy = advice(&pipeline, all, &stops, &different).text.map(|text| safe(text));
         return if different.is_empty() { Ok(Plan::default()) } else { Err(refused(what, remedy)) };
     };
 
@@ -129,8 +129,7 @@ pub async fn plan(server: &impl AuditServer, findings: &Findings) -> Result<Plan
             )
         });
         let mut circumstances = TableCircumstances {
-            obstacle: obstacle(&pipeline, &stops, report, !names.is_empty())
-                .or(foreign_key_obstacle),
+            obstacle: obstacle(&pipeline, &stops, report, !names.is_empty()).map(|it| it.to_string()).or(foreign_key_obstacle),
             reason_to_keep_extra: is_shared
                 .then_some(SHARED_TABLE_REASON)
                 .or_else(|| scope::kept_rows(&pipeline)),

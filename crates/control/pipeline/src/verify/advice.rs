@@ -34,7 +34,7 @@ pub(crate) fn advice(
         let is_captured =
             captured.iter().any(|table| table.name == *name || table.ancestors.contains(name));
         match obstacle(pipeline, stops, report, is_captured) {
-            Some(sentence) => sentences.push(sentence.into()),
+            Some(sentence) => sentences.push(sentence),
             None => repairable.push(qualified(name)),
         }
     }
@@ -69,7 +69,7 @@ pub(crate) fn obstacle(
     stops: &TableStops,
     report: &TableReport,
     is_captured: bool,
-) -> Option<String> {
+) -> Option<Advice> {
     if let Some(stop) = stop_of(stops, &qualified(&report.source)) {
         return Some(stop.clone());
     }
@@ -88,39 +88,39 @@ pub(crate) fn obstacle(
         [source, sink].into_iter().find(|connector| !connector.setting("transforms").is_empty());
 
     Some(if !is_captured {
-        format!(
+        advice!(
             "source {} does not capture {table}, so add it to the pipeline, or name the other \
              tables with highwater verify --tables",
             source.name
         )
     } else if sink.setting("write.mode") == "history" {
-        format!("destination {} writes a history of changes, which cannot be verified", sink.name)
+        advice!("destination {} writes a history of changes, which cannot be verified", sink.name)
     } else if let Some(Connector { name, .. }) = transforming {
-        format!(
+        advice!(
             "{name} has transforms, so pass the columns that they change to highwater verify --ignore-columns"
         )
     } else if lacks_schema && sink.setting("schema.evolution") == "none" {
-        format!(
+        advice!(
             "destination {} has schema.evolution=none, so first create what {} lacks",
             sink.name, report.target
         )
     } else if pipeline.snapshot_gap == Some(SnapshotGap::UncapturedColumns)
         && !report.missing_columns.is_empty()
     {
-        format!(
+        advice!(
             "the capture instance of {table} may lack {}, and highwater doctor then prints the remedy; \
-             otherwise, to copy the rows again, {DISCARDS}, run highwater snapshot {} {}",
+             otherwise, to copy the rows again, {DISCARDS}, run <command>highwater snapshot {} {}</command>",
             report.missing_columns.join(", "),
             shell_word(&source.name),
             shell_word(&qualified(table))
         )
     } else if has_only_extra && is_merging(&sink.config) {
-        format!(
+        advice!(
             "destination {} merges, so the rows that only {} has may be those of another source; keep them",
             sink.name, report.target
         )
     } else if has_only_extra && keeps_rows {
-        format!(
+        advice!(
             "the pipeline's settings keep the rows that were deleted from {table}; delete them in the target if you do not need them"
         )
     } else {
@@ -232,7 +232,7 @@ mod tests {
         let name = report.source.clone();
         let tables = [Listed { name, is_partitioned: false, ancestors: Vec::new() }];
         let pipeline = Pipeline::new(connector(json!({})), connector(json!({})));
-        let stops = [("s.t".to_owned(), "table t is stopped".to_owned())].into();
+        let stops = [("s.t".to_owned(), "table t is stopped".into())].into();
 
         let RepairAdvice { text, has_snapshot } = advice(&pipeline, &tables, &stops, &[&report]);
         assert_eq!(text, "table t is stopped");

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use highwater_connector::remedy::Advice;
 use highwater_api::lifecycle::{PartStatus, PipelineStatus};
 use highwater_api::repair::{
     RebuildRequest, RebuildStatus, RepairMethod, RepairPlan, RepairRequest, TableRepair,
@@ -326,7 +327,8 @@ impl Verified {
                 let code =
                     if result.state == VerifyState::Different { DIFFERENT } else { INCOMPLETE };
                 let error = failed(code, safe(format!("destination {name}: {}", details.what)));
-                Some(error.remedy(details.remedy.unwrap_or_default()))
+                let remedy = result.error.as_ref().map(|it| Advice::in_object(it.members()));
+Some(error.remedy(remedy.unwrap_or_default()))
             }
             stage => {
                 let what = safe(format!(
@@ -336,10 +338,10 @@ impl Verified {
                 let has_obstacle = status.obstacle.clone().flatten().is_some();
                 let remedy = match stage {
                     _ if has_obstacle && self.0.len() > 1 => {
-                        Some("to compare only another copy, name it with --destination".to_owned())
+                        Some("to compare only another copy, name it with --destination".into())
                     }
                     VerifyStage::Unfinished(it) => {
-                        it.error.as_ref().and_then(|it| it.details().remedy)
+                        it.error.as_ref().map(|it| Advice::in_object(it.members()))
                     }
                     _ => None,
                 };

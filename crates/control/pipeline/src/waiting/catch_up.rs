@@ -4,6 +4,7 @@
 use std::ops::ControlFlow;
 use std::time::Duration;
 
+use highwater_connector::remedy::{STEPS_FACT, Advice};
 use highwater_api::moves::{Certainty, MovePlan, MovePosition, MoveRequest};
 use highwater_api::overview::ConnectorOverview;
 use highwater_api::snapshots::{Barrier, BarrierRequest, BarrierState, StaleTable};
@@ -138,7 +139,8 @@ pub(crate) async fn require_no_stopped_table(
     let Some(task) = status.tasks.first() else { return Ok(()) };
     match task.fact("table_failure").zip(task.fact("table_remedy")) {
         Some((what, remedy)) if task.state == ConnectorState::Running => {
-            Err(incomplete(what, safe(remedy)))
+            let remedy = Advice::in_facts(remedy, task.fact(STEPS_FACT));
+Err(incomplete(what, remedy.map(|text| safe(text))))
         }
         _ => Ok(()),
     }

@@ -84,7 +84,7 @@ async fn target(
             let is_invalid = code == "CONFIG_INVALID";
             let status =
                 if is_invalid { StatusCode::BAD_REQUEST } else { StatusCode::SERVICE_UNAVAILABLE };
-            http_error(status, code, &what, &remedy)
+            http_error(status, code, &what, remedy)
         }
         Err(_) => {
             let what = format!("the log did not answer within {} s", REPORT_TIMEOUT.as_secs());

@@ -90,7 +90,7 @@ pub(super) fn concerns_table(error: &ConnectorError) -> bool {
 pub(super) fn replacement(source: &str, rebuilds: &Rebuilds) -> Advice {
     match rebuilds.command() {
         Some(command) => advice!(
-            "rebuild the table: {command}; if that is refused, drop the Iceberg table with all its \
+            "rebuild the table: <command>{command}</command>; if that is refused, drop the Iceberg table with all its \
              rows, restart the sink, and request a snapshot of {source}"
         ),
         None => advice!(

@@ -225,7 +225,7 @@ fn refusal(CommandError { exit, code, what, remedy, .. }: CommandError) -> Respo
         _ if code == repair::REFUSED || code == BUSY => StatusCode::CONFLICT,
         _ => StatusCode::BAD_REQUEST,
     };
-    http_error(status, &code, &what, &remedy)
+    http_error(status, &code, &what, remedy)
 }
 
 /// Compares the copy with its source.

@@ -206,8 +206,8 @@ fn unlimited_retention_finding(retention: &WalRetention) -> Option<Finding> {
             "max_slot_wal_keep_size is -1: an unread slot retains WAL without limit",
             "a pipeline that is stopped for a long time can fill the server's disk; with a limit, the slot \
              is invalidated instead and a new snapshot is required",
-            "decide which risk to accept; to set a limit: ALTER SYSTEM SET max_slot_wal_keep_size = '50GB'; \
-             SELECT pg_reload_conf()",
+            advice!("decide which risk to accept; to set a limit: <sql>ALTER SYSTEM SET max_slot_wal_keep_size = '50GB'; \
+             SELECT pg_reload_conf()</sql>"),
         )
     })
 }

@@ -9,7 +9,7 @@ use highwater_api::overview::{
     Concern, ConcernKind, Condition, ConnectorHealth, Origin, PipelineOverview, Step, StepKind,
 };
 use highwater_connector::advice;
-use highwater_connector::remedy::Action;
+use highwater_connector::remedy::{Advice, Action};
 use highwater_pipeline_traits::text::shell_word;
 
 use super::concerns::{concern, worst};
@@ -126,8 +126,7 @@ fn flag_partial_pause(wiring: &PipelineOverview, step_concerns: &mut [Concern]) 
     }
 }
 
-fn apply_command(declared: &DeclaredPipeline) -> String {
-    format!("highwater pipeline apply {}", shell_word(declared.file.as_deref().unwrap_or("FILE")))
+fn apply_command(declared: &DeclaredPipeline) -> Advice { advice!("<command>highwater pipeline apply {}</command>", shell_word(declared.file.as_deref().unwrap_or("FILE")))
 }
 
 /// Returns a concern if the pipeline's file is not applied, or a change of it waits for consent.
@@ -144,7 +143,8 @@ fn file_concern(declared: &DeclaredPipeline) -> Option<Concern> {
         held
     };
     found.code = problem.map(|it| it.code.clone());
-    found.remedy = Some(problem.map_or_else(|| apply_command(declared), |it| it.remedy.clone()));
+    let remedy = problem.map_or_else(|| apply_command(declared), |it| it.advice());
+Wording::Commands.advise(&mut found, &remedy);
     Some(found)
 }
 
@@ -156,10 +156,8 @@ fn change_concern(
     step_concerns: &[Concern],
 ) -> Option<Concern> {
     let apply = apply_command(declared);
-    let delete = format!("highwater pipeline delete {}", shell_word(name));
-    let advise = |kind, condition, sentence: &str, remedy: String| {
-        let mut found = concern(kind, condition, sentence.to_owned());
-        found.remedy = Some(remedy);
+    let delete = advice!("<command>highwater pipeline delete {}</command>", shell_word(name));
+    let advise = |kind, condition, sentence: &str, remedy: Advice| { let mut found = concern(kind, condition, sentence.to_owned()); Wording::Commands.advise(&mut found, &remedy);
         Some(found)
     };
 
@@ -168,7 +166,7 @@ fn change_concern(
             advise(ConcernKind::Change, Condition::Broken, "Its deletion has not finished", delete)
         }
         Phase::Creating | Phase::Changing => {
-            let remedy = format!("if no change is running, apply the file again: {apply}");
+            let remedy = advice!("if no change is running, apply the file again: {apply}");
             advise(
                 ConcernKind::Change,
                 Condition::Degraded,
@@ -182,14 +180,14 @@ fn change_concern(
         Phase::Adopted if wiring.name.is_none() => None,
         _ if wiring.sources.is_empty() => {
             let sentence = "Its source does not exist";
-            let remedy = format!("to remove the rest of the pipeline: {delete}");
+            let remedy = advice!("to remove the rest of the pipeline: {delete}");
             advise(ConcernKind::Missing, Condition::Broken, sentence, remedy)
         }
         Phase::Adopted | Phase::Applied if declared.missing.is_empty() => None,
         Phase::Adopted | Phase::Applied => {
             let names = declared.missing.join(", ");
             let sentence = format!("A destination of its file does not exist: {names}");
-            let remedy = format!("remove it from the file unless it is needed, then run {apply}");
+            let remedy = advice!("remove it from the file unless it is needed, then run {apply}");
             advise(ConcernKind::Missing, Condition::Degraded, &sentence, remedy)
         }
         _ => {

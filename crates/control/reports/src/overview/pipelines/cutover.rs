@@ -1,13 +1,15 @@
 //! The concerns of a pipeline that is being cut over, or has been. No I/O.
 
+use highwater_connector::advice;
 use highwater_api::cutover::{CutoverStage, CutoverState, Promotion, StayingDestination};
 use highwater_api::overview::{
     Concern, ConcernKind, Condition, ConnectorHealth, PipelineOverview, Step, StepKind,
 };
-use highwater_connector::remedy::Action;
+use highwater_connector::remedy::{Advice, Action};
 use highwater_pipeline_traits::text::shell_word;
 
 use super::concerns::concern;
+use crate::file_terms::Wording;
 
 /// Returns the cut-over's concerns. Removes from `step_concerns` the advice to resume what it has stopped.
 pub(super) fn cutover_concerns(
@@ -133,11 +135,11 @@ fn staying_sink_concern(sink: &Step, staying: &StayingDestination) -> Concern {
         format!("Destination {name} selects data that has stayed with the old database")
     };
 
-    let mut remedy = "remove it, and add it again".to_owned();
+    let mut remedy = advice!("remove it, and add it again");
     if !lacking.is_empty() {
         remedy += "; or let it select only what the new database has";
         if is_stopped {
-            remedy += &format!(", and then run {}", Action::Resume.of(name));
+            remedy += advice!(", and then run {}", Action::Resume.of(name));
         }
     }
 
@@ -147,9 +149,9 @@ fn staying_sink_concern(sink: &Step, staying: &StayingDestination) -> Concern {
     found
 }
 
-fn change_concern(condition: Condition, sentence: String, remedy: String) -> Concern {
+fn change_concern(condition: Condition, sentence: String, remedy: impl Into<Advice>) -> Concern {
     let mut found = concern(ConcernKind::Change, condition, sentence);
-    found.remedy = Some(remedy);
+    Wording::Commands.advise(&mut found, &remedy.into());
     found
 }
 

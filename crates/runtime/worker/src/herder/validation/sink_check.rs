@@ -10,7 +10,6 @@ use highwater_cdc::rules::{
     ReplacingWebhook, Review, Rules, SourceCatalog, Warning, catalog_with_omitted_lobs,
     omits_unchanged_lobs,
 };
-use highwater_connector::remedy::Action;
 use highwater_connector::{Problem, Replay};
 use tokio::time::timeout;
 
@@ -142,8 +141,7 @@ impl SinkChecks {
             if omits_by_choice && !partial.is_empty() {
                 return Ok(Some(format!(
                     "replaces each document with a row, but its source omits unchanged large objects; \
-                     first run: {}",
-                    Action::set("cdc.lob.unchanged.mode", "reselect").of(&source.name)
+                     first set cdc.lob.unchanged.mode=reselect in source {}", source.name
                 )));
             }
             if !partial.is_empty() {
