@@ -4,12 +4,12 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use highwater_connector::remedy::Advice;
 use axum::body::{Body, to_bytes};
 use axum::extract::{FromRequest, FromRequestParts as _, RawPathParams, Request};
 use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use highwater_access::{Principal, Session};
+use highwater_connector::remedy::Advice;
 use highwater_pipeline::guided::{Action, Outcome, PipelineRequest};
 use highwater_pipeline_traits::PluginKey;
 use highwater_pipeline_traits::error::NOT_DONE;

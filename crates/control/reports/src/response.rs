@@ -14,8 +14,13 @@ pub(crate) const REPORT_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Builds the JSON error response for a rejected HTTP request. The body has Kafka Connect's error
 /// fields, plus Highwater's error code, cause and remedy (rule U3).
-pub fn http_error(status: StatusCode, code: &str, what: &str, remedy: impl Into<Advice>) -> Response {
-let remedy = remedy.into();
+pub fn http_error(
+    status: StatusCode,
+    code: &str,
+    what: &str,
+    remedy: impl Into<Advice>,
+) -> Response {
+    let remedy = remedy.into();
     let body = ErrorResponse {
         error_code: status.as_u16(),
         message: what.to_owned(),

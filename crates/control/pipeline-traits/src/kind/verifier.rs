@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use highwater_connector::remedy::Advice;
 use highwater_database::Address;
 use highwater_verify::{
     CopyOptions, Database, Listed, Note, RowSource, RowTarget, StreamedTarget, TableName,
@@ -147,7 +148,7 @@ pub struct Comparison {
     /// The time between the sink's commits, if it delays them.
     pub commit_interval: Option<Duration>,
     /// The sink's report of each table that an error has stopped, by its qualified name in the source.
-    pub stops: BTreeMap<String, String>,
+    pub stops: BTreeMap<String, Advice>,
 }
 
 impl Comparison {

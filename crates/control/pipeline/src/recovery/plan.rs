@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use highwater_api::lifecycle::{Effect, PipelinePlan, PlanStep};
-use highwater_connector::LostPosition;
 use highwater_connector::remedy::Action;
+use highwater_connector::{LostPosition, advice};
 use highwater_pipeline_traits::ConnectorState;
 use highwater_pipeline_traits::connector::has_snapshot_rows;
 use highwater_pipeline_traits::kind::setting;
@@ -76,7 +76,7 @@ pub(super) fn recovery(
     let config = pipeline.source.as_ref().map(|it| it.config.clone()).unwrap_or_default();
     let form = form_of(context.kinds, &config);
     let refuse_until_set = |connector: &str, action: Action, what: String| {
-        refused(what, format!("{}{}; then {RETRY}", action.of(connector), url_flag(context.api)))
+        refused(what, advice!("{}{}; then {RETRY}", action.of(connector), url_flag(context.api)))
     };
     if !has_snapshot_rows(&json!(config)) {
         let key = form.map_or(SNAPSHOT_MODE, |form| form.key(SNAPSHOT_MODE));

@@ -129,7 +129,9 @@ pub async fn plan(server: &impl AuditServer, findings: &Findings) -> Result<Plan
             )
         });
         let mut circumstances = TableCircumstances {
-            obstacle: obstacle(&pipeline, &stops, report, !names.is_empty()).map(|it| it.to_string()).or(foreign_key_obstacle),
+            obstacle: obstacle(&pipeline, &stops, report, !names.is_empty())
+                .map(|it| it.to_string())
+                .or(foreign_key_obstacle),
             reason_to_keep_extra: is_shared
                 .then_some(SHARED_TABLE_REASON)
                 .or_else(|| scope::kept_rows(&pipeline)),

@@ -102,7 +102,8 @@ pub(crate) fn obstacle(
     } else if lacks_schema && sink.setting("schema.evolution") == "none" {
         advice!(
             "destination {} has schema.evolution=none, so first create what {} lacks",
-            sink.name, report.target
+            sink.name,
+            report.target
         )
     } else if pipeline.snapshot_gap == Some(SnapshotGap::UncapturedColumns)
         && !report.missing_columns.is_empty()
@@ -117,7 +118,8 @@ pub(crate) fn obstacle(
     } else if has_only_extra && is_merging(&sink.config) {
         advice!(
             "destination {} merges, so the rows that only {} has may be those of another source; keep them",
-            sink.name, report.target
+            sink.name,
+            report.target
         )
     } else if has_only_extra && keeps_rows {
         advice!(

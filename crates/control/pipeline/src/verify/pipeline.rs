@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use highwater_connector::remedy::Advice;
 use highwater_api::lifecycle::{PartStatus, PipelineStatus};
 use highwater_api::repair::{
     RebuildRequest, RebuildStatus, RepairMethod, RepairPlan, RepairRequest, TableRepair,
@@ -11,6 +10,7 @@ use highwater_api::repair::{
 use highwater_api::verify::{
     ComparedTable, FinishedComparison, VerifyRequest, VerifyStage, VerifyState, VerifyStatus,
 };
+use highwater_connector::remedy::Advice;
 use highwater_pipeline_traits::Client;
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::kind::INCOMPLETE;
@@ -328,7 +328,7 @@ impl Verified {
                     if result.state == VerifyState::Different { DIFFERENT } else { INCOMPLETE };
                 let error = failed(code, safe(format!("destination {name}: {}", details.what)));
                 let remedy = result.error.as_ref().map(|it| Advice::in_object(it.members()));
-Some(error.remedy(remedy.unwrap_or_default()))
+                Some(error.remedy(remedy.unwrap_or_default()))
             }
             stage => {
                 let what = safe(format!(

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_connector::remedy::{STEPS_FACT, Advice};
+use highwater_connector::remedy::{Advice, STEPS_FACT};
 use highwater_connector::{name_parts, qualified_name};
 use highwater_pipeline_traits::Client;
 use highwater_pipeline_traits::error::CommandError;
@@ -24,7 +24,9 @@ pub(crate) fn stop_of<'a>(stops: &'a TableStops, name: &str) -> Option<&'a Advic
 pub(crate) async fn table_stops(api: &dyn Server, sink: &str) -> Result<TableStops, CommandError> {
     let status = Client::new(api).status(sink).await?;
     let facts = status.tasks.iter().filter_map(|task| task.fact("stop_causes"));
-    let reports = facts.flat_map(|json| serde_json::from_str::<BTreeMap<String, String>>(json).unwrap_or_default());
-let steps = || status.tasks.iter().filter_map(|task| task.fact(STEPS_FACT));
-Ok(reports.map(|(table, text)| (table, Advice::in_facts(&text, steps()))).collect())
+    let reports = facts.flat_map(|json| {
+        serde_json::from_str::<BTreeMap<String, String>>(json).unwrap_or_default()
+    });
+    let steps = || status.tasks.iter().filter_map(|task| task.fact(STEPS_FACT));
+    Ok(reports.map(|(table, text)| (table, Advice::in_facts(&text, steps()))).collect())
 }

@@ -4,10 +4,10 @@
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use highwater_connector::remedy::{STEPS_FACT, Advice};
 use highwater_api::moves::{Certainty, MovePlan, MovePosition, MoveRequest};
 use highwater_api::overview::ConnectorOverview;
 use highwater_api::snapshots::{Barrier, BarrierRequest, BarrierState, StaleTable};
+use highwater_connector::remedy::{Advice, STEPS_FACT};
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::kind::incomplete;
 use highwater_pipeline_traits::server::{Server, fetch, own_path, post};
@@ -140,7 +140,7 @@ pub(crate) async fn require_no_stopped_table(
     match task.fact("table_failure").zip(task.fact("table_remedy")) {
         Some((what, remedy)) if task.state == ConnectorState::Running => {
             let remedy = Advice::in_facts(remedy, task.fact(STEPS_FACT));
-Err(incomplete(what, remedy.map(|text| safe(text))))
+            Err(incomplete(what, remedy.map(|text| safe(text))))
         }
         _ => Ok(()),
     }

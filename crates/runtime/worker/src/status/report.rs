@@ -160,13 +160,18 @@ impl From<Finding> for SharedFinding {
             is_error: severity == Severity::Error,
             subject,
             what,
-            reason, remedy: remedy.to_string(), advised: remedy.advised(), } } }
+            reason,
+            remedy: remedy.to_string(),
+            advised: remedy.advised(),
+        }
+    }
+}
 
 impl SharedFinding {
     /// Appends the finding, unless another server has reported the same.
     pub(crate) fn add_to(&self, findings: &mut Vec<Finding>) {
         let Self { code, is_error, subject, what, reason, remedy, advised } = self.clone();
-let remedy = Advice::received(remedy, &advised);
+        let remedy = Advice::received(remedy, &advised);
         let severity = if is_error { Severity::Error } else { Severity::Warning };
         let finding = Finding::new(severity, code, what, reason, remedy).about(subject);
 

@@ -9,7 +9,7 @@ use highwater_api::overview::{
     Concern, ConcernKind, Condition, ConnectorHealth, Origin, PipelineOverview, Step, StepKind,
 };
 use highwater_connector::advice;
-use highwater_connector::remedy::{Advice, Action};
+use highwater_connector::remedy::{Action, Advice};
 use highwater_pipeline_traits::text::shell_word;
 
 use super::concerns::{concern, worst};
@@ -126,7 +126,11 @@ fn flag_partial_pause(wiring: &PipelineOverview, step_concerns: &mut [Concern]) 
     }
 }
 
-fn apply_command(declared: &DeclaredPipeline) -> Advice { advice!("<command>highwater pipeline apply {}</command>", shell_word(declared.file.as_deref().unwrap_or("FILE")))
+fn apply_command(declared: &DeclaredPipeline) -> Advice {
+    advice!(
+        "<command>highwater pipeline apply {}</command>",
+        shell_word(declared.file.as_deref().unwrap_or("FILE"))
+    )
 }
 
 /// Returns a concern if the pipeline's file is not applied, or a change of it waits for consent.
@@ -144,7 +148,7 @@ fn file_concern(declared: &DeclaredPipeline) -> Option<Concern> {
     };
     found.code = problem.map(|it| it.code.clone());
     let remedy = problem.map_or_else(|| apply_command(declared), |it| it.advice());
-Wording::Commands.advise(&mut found, &remedy);
+    Wording::Commands.advise(&mut found, &remedy);
     Some(found)
 }
 
@@ -157,7 +161,9 @@ fn change_concern(
 ) -> Option<Concern> {
     let apply = apply_command(declared);
     let delete = advice!("<command>highwater pipeline delete {}</command>", shell_word(name));
-    let advise = |kind, condition, sentence: &str, remedy: Advice| { let mut found = concern(kind, condition, sentence.to_owned()); Wording::Commands.advise(&mut found, &remedy);
+    let advise = |kind, condition, sentence: &str, remedy: Advice| {
+        let mut found = concern(kind, condition, sentence.to_owned());
+        Wording::Commands.advise(&mut found, &remedy);
         Some(found)
     };
 
@@ -191,7 +197,7 @@ fn change_concern(
             advise(ConcernKind::Missing, Condition::Degraded, &sentence, remedy)
         }
         _ => {
-            let remedy = "upgrade this server".to_owned();
+            let remedy = "upgrade this server".into();
             advise(
                 ConcernKind::Change,
                 Condition::Unknown,

@@ -1,11 +1,11 @@
 //! The concerns of a pipeline that is being cut over, or has been. No I/O.
 
-use highwater_connector::advice;
 use highwater_api::cutover::{CutoverStage, CutoverState, Promotion, StayingDestination};
 use highwater_api::overview::{
     Concern, ConcernKind, Condition, ConnectorHealth, PipelineOverview, Step, StepKind,
 };
-use highwater_connector::remedy::{Advice, Action};
+use highwater_connector::advice;
+use highwater_connector::remedy::{Action, Advice};
 use highwater_pipeline_traits::text::shell_word;
 
 use super::concerns::concern;

@@ -141,7 +141,8 @@ impl SinkChecks {
             if omits_by_choice && !partial.is_empty() {
                 return Ok(Some(format!(
                     "replaces each document with a row, but its source omits unchanged large objects; \
-                     first set cdc.lob.unchanged.mode=reselect in source {}", source.name
+                     first set cdc.lob.unchanged.mode=reselect in source {}",
+                    source.name
                 )));
             }
             if !partial.is_empty() {
