@@ -22,6 +22,13 @@ fn a_patch_becomes_lines_and_the_other_steps_stay() {
 }
 
 #[test]
+fn a_replaced_command_is_no_step() {
+    let worded = terms().remedy(&Action::set("a.b", "c").of("shop"));
+    let steps: Vec<_> = worded.steps().map(|step| step.text).collect();
+    assert_eq!(steps, ["highwater pipeline apply /f.yaml"]);
+}
+
+#[test]
 fn a_destination_with_a_name_is_printed_with_its_key() {
     let keys = [("shop-copy".to_owned(), "reporting".to_owned())];
     let terms = terms().with_destination_keys(keys.into());

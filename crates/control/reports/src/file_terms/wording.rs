@@ -51,7 +51,9 @@ impl<'a> Wording<'a> {
 
     /// Returns the remedy in these terms.
     pub(super) fn reword(self, advice: &Advice) -> Advice {
-        self.print(advice).advice
+        let printed = self.print(advice).advice;
+        // A command that an instruction has replaced is no longer a step.
+        Advice::new(printed.as_str(), printed.steps().filter(|step| printed.contains(&step.text)))
     }
 
     pub(crate) fn print(self, advice: &Advice) -> PrintedAdvice {
