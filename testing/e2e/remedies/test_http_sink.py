@@ -75,7 +75,7 @@ class Sink(HttpSinkTest):
 
     def test_delete_gets_its_key(self) -> None:
         self.hold_a_delete("put the key into the path")
-        self.assertEqual([(it.method, it.path) for it in self.arrived(1)[:1]], [("DELETE", "/hooks/1/1,2")])
+        self.assertEqual([(it.method, it.path) for it in self.arrived(1)[:1]], [("DELETE", "/hooks/1/2")])
 
     def test_delete_allowed(self) -> None:
         self.hold_a_delete("allow the request")
