@@ -8,11 +8,11 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use super::catalog::SourceColumn;
-use super::comparison::{ComparisonKind, DatabaseFamily, text};
-use super::condition::Operand;
+use super::comparison::{ComparisonKind, DatabaseFamily, Operand, text};
 use super::times::{NANOS_PER_DAY, instant, is_in_calendar, time_of_day, utc_offset};
 use crate::schema::LogicalType;
 use crate::schema::described_types::DescribedType;
+use crate::types::DataType;
 
 /// The lowest OID of a PostgreSQL type that is not built in.
 const FIRST_USER_OID: u32 = 16_384;
@@ -100,8 +100,7 @@ pub(super) fn check_listed(
         (_, "boolean") => require(text.parse::<bool>().is_ok(), BOOLEAN),
         (ComparisonKind::Bits, _) => require(
             text.bytes().all(|digit| matches!(digit, b'0' | b'1'))
-                && i32::try_from(text.len())
-                    .is_ok_and(|it| described.logical == LogicalType::FixedBits(it)),
+                && u32::try_from(text.len()).is_ok_and(|it| described.kind == DataType::Bits(it)),
             AgreementDoubt::Operand("all of its binary digits, in double quotes"),
         ),
         // A number matches its own text.
@@ -160,14 +159,14 @@ impl OperandTest<'_> {
     }
 
     fn is_year(&self) -> bool {
-        self.is_in_family(DatabaseFamily::Collated) && self.described.has_name(&["year"])
+        self.is_in_family(DatabaseFamily::Collated) && self.described.kind == DataType::Year
     }
 
     fn check_type(self) -> Result<(), AgreementDoubt> {
         let kind = ComparisonKind::of(self.column, self.described);
         let value = self.operand.value;
         // A comparison with any value, here 0, shows whether the operand can be parsed.
-        let is_comparable = || kind.order(&"0".into(), value).is_some();
+        let is_comparable = || kind.order("0", value).is_some();
         match kind {
             ComparisonKind::Boolean
                 if value.is_number() && self.is_in_family(DatabaseFamily::Postgres) =>
@@ -237,7 +236,7 @@ impl OperandTest<'_> {
             AgreementDoubt::Operand("no more decimals than the type has"),
         )?;
 
-        let is_double = scale.is_none() && self.described.logical == LogicalType::Float64;
+        let is_double = scale.is_none() && self.described.kind == DataType::Float64;
         if kind != ComparisonKind::Float || is_double {
             return Ok(());
         }
@@ -263,8 +262,8 @@ impl OperandTest<'_> {
 
         let nanos = instant(text).ok_or(valid)?;
         // PostgreSQL drops the time from an operand in quotes, but not from a timestamp.
-        let is_date = self.is_in_family(DatabaseFamily::Postgres)
-            && self.described.logical == LogicalType::Date;
+        let is_date =
+            self.is_in_family(DatabaseFamily::Postgres) && self.described.kind == DataType::Date;
         require(
             !is_date || nanos % NANOS_PER_DAY == 0,
             AgreementDoubt::Operand("a date without a time"),
@@ -274,20 +273,15 @@ impl OperandTest<'_> {
 
     /// Rejects the parts of a time that one database ignores, and another converts or rounds.
     fn check_clock(self, nanos: i128) -> Result<(), AgreementDoubt> {
-        use LogicalType as T;
+        use DataType as T;
 
-        let logical = &self.described.logical;
-        let has_zone = matches!(logical, T::ZonedTimestamp { .. } | T::ZonedTime);
+        let kind = &self.described.kind;
+        let has_zone = matches!(kind, T::ZonedTimestamp(_) | T::ZonedTime);
         require(
             has_zone || utc_offset(self.text()) == 0,
             AgreementDoubt::Operand("no UTC offset, because the type has no time zone"),
         )?;
-        let has_nanos = matches!(
-            logical,
-            T::Time { precision: 7.. }
-                | T::Timestamp { precision: 7.. }
-                | T::ZonedTimestamp { precision: 7.. }
-        );
+        let has_nanos = matches!(kind, T::Time(7..) | T::Timestamp(7..) | T::ZonedTimestamp(7..));
         require(has_nanos || nanos % 1_000 == 0, AgreementDoubt::Operand("at most six decimals"))
     }
 

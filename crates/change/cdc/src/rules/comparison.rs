@@ -1,4 +1,5 @@
-//! Compares a column's value with a rule's operand, as the database does.
+//! Compares a column's value with a constant, its *operand*, as the database does. A shape's `where`
+//! and the JSON of `rules` both compile into [`Comparison`]s.
 
 use std::cmp::Ordering;
 
@@ -6,13 +7,103 @@ use highwater_connector::{Column, Dialect};
 use serde_json::Value;
 use uuid::Uuid;
 
-use super::lineage::Aliases;
+use super::shape::CompareOperator;
 use super::times::{instant, time_of_day};
-use crate::schema::LogicalType;
 use crate::schema::described_types::DescribedType;
+use crate::types::{DataType, TextKind};
 
-/// The text types that their databases cannot compare.
-const LARGE_TEXTS: [&str; 4] = ["clob", "nclob", "long", "ntext"];
+/// The result of testing a record against a filter, where missing data can make the result unknown.
+/// The variants are ordered so that `min` acts as a logical AND.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum FilterMatch {
+    No,
+    Perhaps,
+    Yes,
+}
+
+impl From<bool> for FilterMatch {
+    fn from(holds: bool) -> Self {
+        if holds { Self::Yes } else { Self::No }
+    }
+}
+
+impl From<Option<bool>> for FilterMatch {
+    fn from(holds: Option<bool>) -> Self {
+        holds.map_or(Self::Perhaps, Self::from)
+    }
+}
+
+/// One value in a test.
+#[derive(Clone, Copy)]
+pub(super) struct Operand<'a> {
+    pub(super) value: &'a Value,
+    /// Whether the test needs the type's order, and not only its equality.
+    pub(super) is_bound: bool,
+}
+
+/// An operator with its operand, which is parsed once for all rows.
+#[derive(Clone, PartialEq, Debug)]
+pub(super) struct Comparison {
+    operator: CompareOperator,
+    operand: Value,
+    /// The operand's nearest double, if it is a number other than NaN.
+    rounded: Option<f64>,
+    /// The operand in nanoseconds since 1970, if it is a date or a timestamp.
+    instant: Option<i128>,
+}
+
+impl Comparison {
+    pub(super) fn new(operator: CompareOperator, operand: Value) -> Self {
+        let written = text(&operand);
+        // A double accepts more notations than a decimal does, such as `inf`.
+        let number = written.filter(|it| *it != "NaN" && NormalizedDecimal::parse(it).is_some());
+        let rounded = number.and_then(|it| it.parse().ok());
+        let instant = written.and_then(instant);
+        Self { operator, operand, rounded, instant }
+    }
+
+    pub(super) const fn operand(&self) -> Operand<'_> {
+        Operand { value: &self.operand, is_bound: self.operator.is_bound() }
+    }
+
+    /// Tests the text of a value. Returns `None` if it cannot be compared with the operand.
+    pub(super) fn holds(&self, kind: ComparisonKind, value: &str) -> Option<bool> {
+        self.order(kind, value).map(|order| self.accepts(order))
+    }
+
+    /// Tests only whether the two texts are the same. Returns `None` if the operator needs an order.
+    pub(super) fn holds_as_text(&self, value: &str) -> Option<bool> {
+        let operand = text(&self.operand).filter(|_| !self.operator.is_bound())?;
+        Some(self.accepts(value.cmp(operand)))
+    }
+
+    const fn accepts(&self, order: Ordering) -> bool {
+        match self.operator {
+            CompareOperator::Eq => order.is_eq(),
+            CompareOperator::Ne => order.is_ne(),
+            CompareOperator::Lt => order.is_lt(),
+            CompareOperator::Le => order.is_le(),
+            CompareOperator::Gt => order.is_gt(),
+            CompareOperator::Ge => order.is_ge(),
+        }
+    }
+
+    fn order(&self, kind: ComparisonKind, value: &str) -> Option<Ordering> {
+        match kind {
+            ComparisonKind::Timestamp => Some(instant(value)?.cmp(&self.instant?)),
+            ComparisonKind::Exact | ComparisonKind::Float => {
+                self.rounded_order(value).or_else(|| kind.order(value, &self.operand))
+            }
+            _ => kind.order(value, &self.operand),
+        }
+    }
+
+    /// Rounding keeps the order, so only numbers that round alike need their digits compared.
+    fn rounded_order(&self, value: &str) -> Option<Ordering> {
+        let order = value.parse::<f64>().ok()?.partial_cmp(&self.rounded?)?;
+        (order.is_ne() || text(&self.operand) == Some(value)).then_some(order)
+    }
+}
 
 /// A group of databases that compare values alike.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -59,38 +150,27 @@ pub(super) enum ComparisonKind {
 
 impl ComparisonKind {
     pub(super) fn of(column: &Column, described: &DescribedType) -> Self {
-        use LogicalType as T;
+        use DataType as T;
 
-        match described.logical {
-            _ if described.base.ends_with("[]") => Self::Opaque,
+        match described.kind {
+            T::Array(_) => Self::Opaque,
             _ if column.json_type == "boolean" => Self::Boolean,
             T::Boolean => Self::Boolean,
             T::Float32 | T::Float64 => Self::Float,
-            T::Int8 | T::Int16 | T::Int32 | T::Int64 | T::PreciseInteger { .. } | T::Year => {
-                Self::Exact
-            }
-            T::Decimal { .. } | T::VariableDecimal | T::Money => Self::Exact,
-            T::FixedBits(_)
-                if DatabaseFamily::of(column, described) == DatabaseFamily::Collated =>
-            {
+            T::Integer(_) | T::WideInteger | T::Year | T::Decimal(_) | T::Money => Self::Exact,
+            T::Bits(_) if DatabaseFamily::of(column, described) == DatabaseFamily::Collated => {
                 Self::Bits
             }
-            T::Date | T::Timestamp { .. } | T::ZonedTimestamp { .. } => Self::Timestamp,
-            T::Time { .. } | T::SignedTime { .. } | T::ZonedTime => Self::Time,
+            T::Date | T::Timestamp(_) | T::ZonedTimestamp(_) => Self::Timestamp,
+            T::Time(_) | T::SignedTime(_) | T::ZonedTime => Self::Time,
             T::Uuid => Self::Uuid,
             _ if column.json_type == "number" => Self::Exact,
-            T::Text if described.has_name(&LARGE_TEXTS) => Self::Opaque,
-            T::Text if described.has_name(&["citext"]) => Self::CaselessText,
-            T::Text if described.is_fixed_text() => Self::PaddedText,
-            T::Text => Self::Text,
+            T::Text(TextKind::Large, _) => Self::Opaque,
+            T::Text(TextKind::Caseless, _) => Self::CaselessText,
+            T::Text(TextKind::Fixed, _) => Self::PaddedText,
+            T::Text(..) => Self::Text,
             _ => Self::Opaque,
         }
-    }
-
-    /// Returns the way in which a rule compares a column, if the table version has it.
-    pub(super) fn of_named(aliases: &Aliases, name: &str) -> Option<Self> {
-        let column = aliases.column(name)?;
-        Some(Self::of(column, &DescribedType::unresolved(aliases.description.as_ref()?, column)))
     }
 
     /// Returns true if two values with the same text are equal, even where they have no order.
@@ -103,9 +183,8 @@ impl ComparisonKind {
         !matches!(self, Self::Text | Self::CaselessText | Self::Bits | Self::Opaque)
     }
 
-    /// Orders `value` relative to `operand`. Returns `None` if they cannot be compared.
-    pub(super) fn order(self, value: &Value, operand: &Value) -> Option<Ordering> {
-        let left = text(value)?;
+    /// Orders the text of a value relative to `operand`. Returns `None` if they cannot be compared.
+    pub(super) fn order(self, left: &str, operand: &Value) -> Option<Ordering> {
         let right = text(operand)?;
         // MySQL's TRUE is the number 1.
         let number = operand.as_bool().map_or(right, |flag| if flag { "1" } else { "0" });
@@ -114,7 +193,6 @@ impl ComparisonKind {
         };
         match self {
             Self::Float => Some(compare_floats(left.parse().ok()?, number.parse().ok()?)),
-            _ if value.is_number() => compare_numbers(left),
             Self::Exact => compare_numbers(left),
             Self::Bits if operand.is_string() => None,
             Self::Bits => compare_numbers(&u64::from_str_radix(left, 2).ok()?.to_string()),
@@ -126,20 +204,11 @@ impl ComparisonKind {
                 (Ok(left), Ok(right)) => Some(left.cmp(&right)),
                 _ => Some(left.cmp(right)),
             },
+            // UTF-8 sorts by code point.
             Self::Text => Some(left.cmp(right)),
             Self::PaddedText => Some(left.trim_end_matches(' ').cmp(right.trim_end_matches(' '))),
             Self::CaselessText => Some(left.to_lowercase().cmp(&right.to_lowercase())),
             Self::Opaque => None,
-        }
-    }
-
-    /// Tests two values for equality. Returns `None` if they cannot be compared.
-    pub(super) fn equal(self, value: &Value, operand: &Value) -> Option<bool> {
-        match self.order(value, operand) {
-            None if self.is_textual() || matches!(self, Self::Bits | Self::Uuid) => {
-                Some(text(value)? == text(operand)?)
-            }
-            order => order.map(Ordering::is_eq),
         }
     }
 }

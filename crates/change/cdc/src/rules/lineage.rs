@@ -9,6 +9,8 @@
 //! rules use them only for a column that a version lacks, because their result affects resume tokens.
 
 pub(super) mod ancestry;
+mod followed;
+mod newest;
 mod relatives;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -16,8 +18,9 @@ use std::sync::Arc;
 
 use highwater_connector::{Column, TableDescription, TableKey};
 
+use self::followed::FollowedNames;
+pub(super) use self::newest::{existing, newest, present};
 use self::relatives::Originals;
-use super::followed::FollowedNames;
 use crate::decode::{ChangeEvent, Operation};
 use crate::generated::Inputs;
 use crate::schema::described_types::DescribedTypes;

@@ -1,50 +1,36 @@
-//! The rules, masks and value encoding that data streams and webhooks share. Nothing here does I/O.
-//!
-//! [`Rules`] select records, [`Masks`] hide values, and [`typed_value`] converts them. Each takes
-//! the [`Aliases`] of the record's table version, which a [`Lineage`] derives from the schema topic,
-//! so that renames and partitions are followed. A [`Review`] checks a configuration.
+//! Selects the records that a reader receives, and hides their values. Nothing here does I/O.
 //!
 //! `shape` has the `where`, `columns`, `mask` and `rename` of every kind of destination, and `events` the
-//! meaning of `mode: events`.
+//! meaning of `mode: events`. `json` has the [`Rules`] and [`Masks`] of streams and webhooks, and the
+//! [`Review`] that checks them. They share `comparison` for values, and `names` for names.
+//!
+//! A [`Lineage`] derives the [`Aliases`] of each table version from the schema topic, so that renames
+//! and partitions are followed. `typed` converts values to JSON's own types.
 
 mod agreement;
 mod catalog;
 mod comparison;
-mod condition;
 pub mod events;
 pub mod fields;
-pub(crate) mod filter;
-mod followed;
 mod journal;
-mod late_columns;
+pub(crate) mod json;
 mod lineage;
-mod masks;
-mod pattern;
-mod review;
+mod names;
 mod reviewed;
-mod row_format;
+mod row_values;
 mod row_versions;
 pub mod shape;
-mod tested_columns;
-#[cfg(test)]
-mod tests;
 mod times;
 mod typed;
 mod warning;
-mod whole_rows;
 
 pub use catalog::{CATALOG_REPORT, SourceCatalog, SourceColumn};
-pub use filter::Rules;
-pub use late_columns::{LateColumn, LateColumns};
-pub use lineage::{Aliases, DescribedTable, Lineage, TOMBSTONES, version_of};
-pub use masks::{Mask, Masks};
-pub use review::Review;
-pub use reviewed::{EVERY_TABLE, NewNames, ReviewedNames, ReviewedTable, ShapeReview};
-pub use row_format::RowFormat;
-pub use row_versions::RowVersions;
-pub use tested_columns::TestedColumns;
-pub use typed::{ANY_JSON, typed_column_json_type, typed_column_value, typed_value};
-pub use warning::{OLD_VALUES_REPORT, OldValues, Warning, warnings};
-pub use whole_rows::{
-    LOB_MODE, PartialTables, ReplacingWebhook, catalog_with_omitted_lobs, omits_unchanged_lobs,
+pub use json::{
+    LOB_MODE, LateColumn, LateColumns, Mask, Masks, PartialTables, ReplacingWebhook, Review,
+    RowFormat, Rules, TestedColumns, catalog_with_omitted_lobs, omits_unchanged_lobs, warnings,
 };
+pub use lineage::{Aliases, DescribedTable, Lineage, TOMBSTONES, version_of};
+pub use reviewed::{EVERY_TABLE, NewNames, ReviewedNames, ReviewedTable, ShapeReview};
+pub use row_versions::RowVersions;
+pub use typed::{ANY_JSON, typed_column_json_type, typed_column_value, typed_value};
+pub use warning::{OLD_VALUES_REPORT, OldValues, Warning};

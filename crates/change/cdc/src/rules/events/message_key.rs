@@ -15,6 +15,7 @@ use highwater_connector::{
 use super::simple::SimpleTable;
 use crate::decode::{ChangeEvent, Operation};
 use crate::rules::Lineage;
+use crate::rules::names::is_name_of;
 use crate::rules::shape::TableShape;
 use crate::schema::{is_excluded, may_be_left_out};
 
@@ -223,14 +224,6 @@ fn unknown_column(table: &TableDescription, name: &str) -> MessageKeyError {
         column: name.to_owned(),
         nearest: nearest(name, names).map(str::to_owned),
     }
-}
-
-/// Returns true if `written` is the qualified name `table`, or its last parts, in any case.
-pub fn is_name_of(written: &str, table: &str) -> bool {
-    let written = name_parts(written);
-    let parts = name_parts(table);
-    let mut pairs = written.iter().rev().zip(parts.iter().rev());
-    written.len() <= parts.len() && pairs.all(|(own, other)| own.eq_ignore_ascii_case(other))
 }
 
 /// The message key of one table version, as a destination sends it.

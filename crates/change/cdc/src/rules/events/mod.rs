@@ -19,11 +19,12 @@ mod when;
 #[cfg(test)]
 mod tests;
 
+pub use super::names::is_name_of;
 pub use first_rows::FirstRows;
 pub use kind::{BEGIN, is_event};
-pub use message_key::{
-    MESSAGE_KEY, MESSAGE_KEY_KEYS, MessageKeyError, MessageKeys, OrderColumns, is_name_of,
+pub use message_key::{MESSAGE_KEY, MESSAGE_KEY_KEYS, MessageKeyError, MessageKeys, OrderColumns};
+pub use simple::{
+    FieldType, JsonForm, SIMPLE, SimpleError, SimpleEvent, SimpleTable, simple_test_event,
 };
-pub use simple::{SIMPLE, SimpleError, SimpleEvent, SimpleTable, SimpleType, simple_test_event};
 pub use transition::FilterTransition;
 pub use when::{WHEN, WHEN_KEYS, When, WhenFinding, WhenProblem};

@@ -6,7 +6,7 @@
 //!
 //! A *trigger* is the setting's text for one table, such as `insert, update of status`. A table's
 //! [`Aliases`] have the other names of the table and of its columns, so that a trigger survives a
-//! rename. `fits` matches a name in any case, and its `*` matches any text.
+//! rename.
 
 use std::collections::BTreeMap;
 
@@ -16,10 +16,10 @@ use highwater_connector::{
 use serde::{Serialize, Serializer};
 
 use crate::decode::{ChangeEvent, Operation};
-use crate::rules::condition::{FilterMatch, RowValues};
-use crate::rules::lineage::{Aliases, DescribedTable};
-use crate::rules::pattern::fits;
-use crate::rules::warning::newest;
+use crate::rules::comparison::FilterMatch;
+use crate::rules::lineage::{Aliases, DescribedTable, newest};
+use crate::rules::names::{is_name_of, is_same_name};
+use crate::rules::row_values::RowValues;
 
 /// The name of the sink setting and of the stream attribute.
 pub const WHEN: &str = "when";
@@ -55,8 +55,6 @@ struct Trigger {
     text: String,
     /// `table` with the quotes that records use. It is compared with their names.
     name: String,
-    /// The pattern for longer names that end with `name`, such as `*.orders`.
-    qualified_pattern: String,
     operations: Vec<Operation>,
     /// The columns of `update of`. Without any, every update is selected.
     columns: Vec<String>,
@@ -239,7 +237,7 @@ fn no_old_values_warning(table: &str, column: &str) -> String {
 impl Trigger {
     fn parse(table: &str, text: &str) -> Result<Self, String> {
         let parts = name_parts(&table.trim().replace('`', "\""));
-        // `fits` would take `*` for a wildcard, and the worker `${` for a reference to a secret.
+        // A `*` looks like a wildcard, and the worker would take `${` for a reference to a secret.
         if table.contains('*') || table.contains("${") || text.contains("${") {
             return Err("it cannot have a wildcard or a reference".to_owned());
         }
@@ -254,7 +252,6 @@ impl Trigger {
         let mut trigger = Self {
             table: table.to_owned(),
             text: text.trim().to_owned(),
-            qualified_pattern: format!("*.{name}"),
             name,
             operations: Vec::new(),
             columns: Vec::new(),
@@ -292,7 +289,7 @@ impl Trigger {
 
     /// Returns true if the trigger names this qualified table, in any case.
     fn has_name(&self, table: &str) -> bool {
-        fits(&self.name, table) || fits(&self.qualified_pattern, table)
+        is_name_of(&self.name, table)
     }
 
     /// Returns true if both triggers can name one table, as `orders` and `public.orders` do.
@@ -325,10 +322,11 @@ impl Trigger {
             return FilterMatch::Yes;
         }
 
-        let names = self.columns.iter().map(|name| {
-            aliases.and_then(|aliases| present_name(aliases, name)).unwrap_or(name).to_owned()
-        });
-        RowValues::of(change, aliases).changes_any(&names.collect::<Vec<_>>())
+        let names = self
+            .columns
+            .iter()
+            .map(|name| aliases.and_then(|aliases| present_name(aliases, name)).unwrap_or(name));
+        RowValues::of(change, aliases).changes_any(names)
     }
 
     /// Returns a column of `update of` whose old value may be missing. The old value of a key
@@ -353,7 +351,7 @@ impl Trigger {
         })?;
 
         let names = description.columns.iter().map(|column| column.name.as_str());
-        let intended = nearest(column, names).filter(|name| !fits(name, column));
+        let intended = nearest(column, names).filter(|name| !is_same_name(name, column));
         let intended = intended.map(|name| format!("; did you mean {name}?")).unwrap_or_default();
         let what = format!(
             "`when` has update of {column}, but the source delivers no such column of {table}{intended}"
@@ -373,8 +371,9 @@ fn present_name<'a>(aliases: &'a Aliases, written: &str) -> Option<&'a str> {
     }
 
     let mut names = aliases.description.as_deref()?.columns.iter().map(|it| it.name.as_str());
-    names.find(|name| fits(written, name)).or_else(|| {
-        let (_, renamed) = aliases.renamed.iter().find(|(former, _)| fits(written, former))?;
+    names.find(|name| is_same_name(written, name)).or_else(|| {
+        let (_, renamed) =
+            aliases.renamed.iter().find(|(former, _)| is_same_name(written, former))?;
         aliases.column(renamed).map(|column| column.name.as_str())
     })
 }

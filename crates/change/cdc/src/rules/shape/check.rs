@@ -7,10 +7,11 @@ use highwater_connector::{Dialect, HiddenColumn, Parent, TableDescription, name_
 
 use super::binding::unknown_column;
 use super::error::{ShapeError, ShapeRule};
-use super::spec::{DestinationShape, ShapeEntry, is_same_name};
+use super::spec::{DestinationShape, ShapeEntry};
 use super::table::TableShape;
 use crate::generated::Inputs;
 use crate::rules::catalog::describe_columns;
+use crate::rules::names::is_same_name;
 use crate::rules::reviewed::EVERY_TABLE;
 use crate::rules::{Lineage, Masks, OldValues, Rules, SourceCatalog, SourceColumn};
 use crate::schema::described_types::{DescribedType, DescribedTypes};

@@ -18,9 +18,10 @@ mod tests;
 
 use highwater_connector::TableDescription;
 
-use super::spec::{DestinationShape, ShapeEntry, is_same_name};
+use super::spec::{DestinationShape, ShapeEntry};
 use super::table::TableShape;
 use crate::rules::lineage::ancestry::TableAncestry;
+use crate::rules::names::is_same_name;
 use crate::rules::reviewed::EVERY_TABLE;
 
 impl DestinationShape {

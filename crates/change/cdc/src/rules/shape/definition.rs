@@ -6,9 +6,10 @@ use highwater_connector::{
 
 use super::error::ShapeError;
 use super::mask::MaskSpec;
-use super::spec::{DestinationShape, is_same_name};
+use super::spec::DestinationShape;
 use super::table::TableShape;
 use crate::rules::Lineage;
+use crate::rules::names::is_same_name;
 use crate::schema::described_types::DescribedTypes;
 use crate::schema::{SchemaAction, SchemaChange};
 

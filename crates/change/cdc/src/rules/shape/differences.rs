@@ -7,13 +7,13 @@ use super::check::ShapeFinding;
 use super::error::ShapeError;
 use super::parser::{RowCondition, RowValue, SqlLiteral, ValueCheck, has_offset};
 use super::predicate::{ConditionScope, ValueType};
-use super::spec::is_same_name;
 use super::table::TableShape;
 use crate::rules::SourceColumn;
 use crate::rules::comparison::{ComparisonKind, DatabaseFamily};
+use crate::rules::names::is_same_name;
 use crate::rules::times::{instant, time_of_day};
-use crate::schema::LogicalType;
 use crate::schema::described_types::{DescribedType, DescribedTypes};
+use crate::types::DataType;
 
 const NANOS_PER_SECOND: i128 = 1_000_000_000;
 
@@ -173,17 +173,14 @@ impl CatalogTest<'_> {
                     || column.has_own_equality
             }
         };
-        if described.logical == LogicalType::Text && is_collated {
+        if matches!(described.kind, DataType::Text(..)) && is_collated {
             warnings.push((
                 format!("column {name} is compared by code points, which its collation may not do"),
                 "mind case, accents and trailing spaces",
             ));
         }
 
-        let has_zone = matches!(
-            described.logical,
-            LogicalType::ZonedTimestamp { .. } | LogicalType::ZonedTime
-        );
+        let has_zone = matches!(described.kind, DataType::ZonedTimestamp(_) | DataType::ZonedTime);
         if has_zone && self.texts().any(lacks_offset) {
             warnings.push((
                 format!("the time that is compared with column {name} is read as UTC"),
@@ -203,14 +200,14 @@ impl CatalogTest<'_> {
 
 /// Returns the nanoseconds to whose multiples SQL Server may round a string for a column.
 fn sql_server_step(described: &DescribedType) -> i128 {
-    use LogicalType as T;
+    use DataType as T;
 
-    match described.logical {
+    match described.kind {
         _ if described.has_name(&["smalldatetime"]) => 60 * NANOS_PER_SECOND,
         // The type counts in 300ths of a second.
         _ if described.has_name(&["datetime"]) => NANOS_PER_SECOND / 100,
-        T::Time { precision } | T::Timestamp { precision } | T::ZonedTimestamp { precision } => {
-            NANOS_PER_SECOND / 10_i128.pow(precision.min(9) as u32)
+        T::Time(digits) | T::Timestamp(digits) | T::ZonedTimestamp(digits) => {
+            NANOS_PER_SECOND / 10_i128.pow(digits.min(9))
         }
         _ => 86_400 * NANOS_PER_SECOND,
     }

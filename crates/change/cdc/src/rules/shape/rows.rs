@@ -51,7 +51,7 @@ pub(super) struct MaskedCell<'a> {
 }
 
 /// Returns the text of a JSON value, or `None` for null.
-pub(super) fn text_of(json: &str) -> Option<Cow<'_, str>> {
+pub(in crate::rules) fn text_of(json: &str) -> Option<Cow<'_, str>> {
     match json.as_bytes().first()? {
         b'n' => None,
         b'"' => JsonScanner(json).string::<Cow<'_, str>, String>(),

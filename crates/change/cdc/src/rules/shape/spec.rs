@@ -10,6 +10,7 @@ use super::error::{ShapeError, ShapeRule};
 use super::mask::MaskSpec;
 use super::parser::RowCondition;
 use crate::decode::JournalField;
+use crate::rules::names::{is_name_of, is_same_name};
 use crate::rules::reviewed::{EVERY_TABLE, NewNames, ReviewedNames};
 use crate::schema::new_id;
 
@@ -174,13 +175,6 @@ impl TableShapeSpec {
     }
 }
 
-pub(super) fn is_same_name(one: &str, other: &str) -> bool {
-    if one.is_ascii() && other.is_ascii() {
-        return one.eq_ignore_ascii_case(other);
-    }
-    one.chars().flat_map(char::to_uppercase).eq(other.chars().flat_map(char::to_uppercase))
-}
-
 /// One member of a [`ShapeSpec`], with its condition parsed.
 #[derive(Clone, Debug)]
 pub(super) struct ShapeEntry {
@@ -232,17 +226,7 @@ impl ShapeEntry {
 
     /// Returns true if the entry's name is the end of this qualified name.
     pub(super) fn matches_table(&self, table: &str) -> bool {
-        // A status compares every rule with every table, so names without quotes are not copied.
-        if !self.table.contains('"') && !table.contains('"') {
-            let mut others = table.rsplit('.');
-            let mut own = self.table.rsplit('.');
-            return own.all(|own| others.next().is_some_and(|other| is_same_name(own, other)));
-        }
-
-        let own = name_parts(&self.table);
-        let other = name_parts(table);
-        own.len() <= other.len()
-            && own.iter().rev().zip(other.iter().rev()).all(|(own, other)| is_same_name(own, other))
+        is_name_of(&self.table, table)
     }
 
     /// Returns the rule under which a problem of the whole table is reported.

@@ -10,7 +10,7 @@ use super::mask::ColumnMask;
 use super::parser::RowCondition;
 use super::predicate::RowPredicate;
 use super::spec::ShapeEntry;
-use crate::rules::condition::FilterMatch;
+use crate::rules::comparison::FilterMatch;
 
 /// The form in which a destination receives one column.
 #[derive(Clone, Debug)]

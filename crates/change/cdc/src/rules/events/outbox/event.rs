@@ -14,8 +14,8 @@ use super::message::TrailMessage;
 use super::{EventField, EventSource, Outbox};
 use crate::apply::decode_binary;
 use crate::decode::{ChangeEvent, Image};
-use crate::schema::LogicalType;
-use crate::schema::described_types::unresolved_logical_type;
+use crate::schema::described_types::unresolved_kind;
+use crate::types::DataType;
 
 /// The content of an event, as the application wrote it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -115,7 +115,7 @@ impl EventField {
 
 fn is_binary(table: &TableDescription, name: &str) -> bool {
     let column = table.columns.iter().find(|column| column.name == name);
-    column.is_some_and(|column| unresolved_logical_type(table, column) == LogicalType::Binary)
+    column.is_some_and(|column| matches!(unresolved_kind(table, column), DataType::Binary { .. }))
 }
 
 impl Outbox {

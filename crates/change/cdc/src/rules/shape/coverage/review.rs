@@ -27,9 +27,10 @@ use highwater_connector::{Column, TableDescription};
 
 use crate::rules::Lineage;
 use crate::rules::lineage::ancestry::{ColumnAncestry, TableAncestry};
+use crate::rules::names::is_same_name;
 use crate::rules::reviewed::{EVERY_TABLE, NewNames, ReviewedNames, ReviewedTable, ShapeReview};
 use crate::rules::shape::error::{ShapeError, ShapeRule};
-use crate::rules::shape::spec::{DestinationShape, ShapeEntry, is_same_name};
+use crate::rules::shape::spec::{DestinationShape, ShapeEntry};
 use crate::schema::is_excluded;
 
 /// The part of one table version that nobody has reviewed.

@@ -127,7 +127,7 @@ impl CompareOperator {
     }
 
     /// Returns true if the result depends on order, and not only on equality.
-    pub(in crate::rules::shape) const fn is_bound(self) -> bool {
+    pub(in crate::rules) const fn is_bound(self) -> bool {
         !matches!(self, Self::Eq | Self::Ne)
     }
 

@@ -33,8 +33,7 @@ use super::error::{ShapeError, ShapeRule};
 use super::parser::{
     ArrayText, CompareOperator, LikePattern, RowCondition, RowValue, SqlLiteral, ValueCheck,
 };
-use crate::rules::comparison::ComparisonKind;
-use crate::rules::condition::FilterMatch;
+use crate::rules::comparison::{ComparisonKind, FilterMatch};
 
 /// A condition whose columns are indexes. [`FilterMatch::Perhaps`] is SQL's UNKNOWN.
 #[derive(Debug)]
@@ -101,10 +100,9 @@ impl RowPredicate {
             RowCondition::And(terms) => Self::And(Self::compile_each(terms, scope, table)?),
             RowCondition::Or(terms) => Self::Or(Self::compile_each(terms, scope, table)?),
             RowCondition::Not(term) => Self::Not(Self::compile(term, scope, table)?.into()),
-            RowCondition::Is(term, result) => Self::Is(
-                Self::compile(term, scope, table)?.into(),
-                result.map_or(FilterMatch::Perhaps, FilterMatch::from),
-            ),
+            RowCondition::Is(term, result) => {
+                Self::Is(Self::compile(term, scope, table)?.into(), (*result).into())
+            }
             RowCondition::Test(value, check) => {
                 let at = value.columns().into_iter().find_map(|name| scope.position(name));
                 Self::compile_test(value, check, scope, at.unwrap_or_default())

@@ -21,8 +21,8 @@ use crate::rules::shape::parser::{
     CastType, CompareOperator, JsonResult, JsonStep, RowValue, SqlLiteral, ValueOperation,
     path_keys,
 };
-use crate::schema::LogicalType;
 use crate::schema::described_types::DescribedTypes;
+use crate::types::DataType;
 
 /// The columns that a condition can test.
 #[derive(Clone, Copy)]
@@ -108,7 +108,7 @@ impl ConditionScope<'_> {
 fn check_coalesce(value_type: &ValueType) -> Result<(), String> {
     let keeps_type = value_type.is_text()
         || value_type.is_plain_number()
-        || value_type.described.logical == LogicalType::Float64
+        || value_type.described.kind == DataType::Float64
         || value_type.kind() == ComparisonKind::Boolean && !value_type.described.has_name(&["bit"]);
     require(
         keeps_type || !value_type.is_mysql(),
@@ -189,10 +189,7 @@ fn apply(
             Ok((value.with(TextOperation::Element(*subscript)), value_type.element()?))
         }
         ValueOperation::Member(step, result) if value_type.is_postgres() => {
-            require(
-                value_type.described.logical == LogicalType::Json,
-                "use this operator only on JSON",
-            )?;
+            require(value_type.described.kind == DataType::Json, "use this operator only on JSON")?;
             let is_jsonb = value_type.described.has_name(&["jsonb"]);
             let access = JsonAccess::Postgres { step: step.clone(), result: *result, is_jsonb };
             Ok((value.with(TextOperation::Member(access)), member_type(value_type, *result)))
@@ -268,7 +265,7 @@ fn mysql_member(
         "test another column, because only the source can read its JSON",
     )?;
     // MariaDB's JSON is a name for LONGTEXT.
-    let is_native = value_type.described.logical == LogicalType::Json;
+    let is_native = value_type.described.kind == DataType::Json;
     let is_document = is_native || value_type.is_text();
     require(is_document && value_type.member.is_none(), "give one path to a column with JSON")?;
 

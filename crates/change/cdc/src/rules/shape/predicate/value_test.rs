@@ -1,27 +1,18 @@
-//! Compares a value with one constant.
-
-use std::cmp::Ordering;
+//! Compiles the comparison of a value with one constant, if it gives the source's answer.
 
 use highwater_connector::Dialect;
 use serde_json::Value;
 
 use super::value_type::ValueType;
 use crate::rules::agreement::{AgreementDoubt, OperandTest};
-use crate::rules::comparison::{ComparisonKind, text};
-use crate::rules::condition::Operand;
+use crate::rules::comparison::{Comparison, ComparisonKind, Operand};
 use crate::rules::shape::parser::{CompareOperator, SqlLiteral};
-use crate::rules::times::instant;
 
 /// The comparison of a column with one value.
 #[derive(Debug)]
 pub(in crate::rules::shape) struct ValueTest {
     kind: ComparisonKind,
-    operator: CompareOperator,
-    operand: Value,
-    /// The operand's nearest double, if numbers are compared.
-    rounded: Option<f64>,
-    /// The operand in nanoseconds since 1970, if dates or timestamps are compared.
-    instant: Option<i128>,
+    comparison: Comparison,
 }
 
 impl ValueTest {
@@ -65,50 +56,16 @@ impl ValueTest {
             OperandTest { column, described, facts, operand }.check().map_err(remedy)?;
         }
 
-        let rounded = match kind {
-            ComparisonKind::Exact | ComparisonKind::Float => {
-                text(&operand).and_then(|it| it.parse().ok())
-            }
-            _ => None,
+        // A string for a type without an order is a label, which is tested only for equality.
+        let kind = match kind {
+            ComparisonKind::Opaque if operand.is_string() => ComparisonKind::Text,
+            kind => kind,
         };
-        let instant = match kind {
-            ComparisonKind::Timestamp => text(&operand).and_then(instant),
-            _ => None,
-        };
-        Ok(Self { kind, operator, operand, rounded, instant })
+        Ok(Self { kind, comparison: Comparison::new(operator, operand) })
     }
 
     pub(super) fn holds(&self, value: &str) -> Option<bool> {
-        let order = self.order(value)?;
-        Some(match self.operator {
-            CompareOperator::Eq => order.is_eq(),
-            CompareOperator::Ne => order.is_ne(),
-            CompareOperator::Lt => order.is_lt(),
-            CompareOperator::Le => order.is_le(),
-            CompareOperator::Gt => order.is_gt(),
-            CompareOperator::Ge => order.is_ge(),
-        })
-    }
-
-    fn order(&self, value: &str) -> Option<Ordering> {
-        if let Some(operand) = self.instant {
-            return Some(instant(value)?.cmp(&operand));
-        }
-
-        // Rounding keeps the order, so only numbers that round alike need their digits compared.
-        let rounded_order =
-            self.rounded.and_then(|operand| value.parse::<f64>().ok()?.partial_cmp(&operand));
-        if rounded_order.is_some_and(|order| order.is_ne() || text(&self.operand) == Some(value)) {
-            return rounded_order;
-        }
-
-        match (self.kind, self.operand.as_str()) {
-            // UTF-8 sorts by code point. Labels are tested only for equality.
-            (ComparisonKind::Text | ComparisonKind::Opaque, Some(operand)) => {
-                Some(value.cmp(operand))
-            }
-            (kind, _) => kind.order(&Value::from(value), &self.operand),
-        }
+        self.comparison.holds(self.kind, value)
     }
 }
 

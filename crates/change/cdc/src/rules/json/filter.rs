@@ -11,12 +11,13 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::comparison::ComparisonKind;
-use super::condition::{ColumnCondition, Conditions, FilterMatch, RowValues};
-use super::fields::{Fields, MAX_LIST_ITEMS, list, parse_attribute};
-use super::lineage::{Aliases, DescribedTable, Lineage};
-use super::pattern::{fits, is_other_form};
-use crate::decode::{ChangeEvent, Image, JournalField, Operation};
+use super::condition::{ColumnCondition, Conditions, ListedValues, TestedRecord};
+use crate::decode::{ChangeEvent, JournalField, Operation};
+use crate::rules::comparison::FilterMatch;
+use crate::rules::fields::{Fields, MAX_LIST_ITEMS, list, parse_attribute};
+use crate::rules::lineage::{Aliases, DescribedTable, Lineage, existing};
+use crate::rules::names::{fits, is_other_form};
+use crate::rules::row_values::RowValues;
 use crate::schema::SchemaAction;
 
 const OPERATION_TYPES: [&str; 7] =
@@ -52,7 +53,7 @@ pub(super) struct RuleFilter {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     operation_types: Vec<String>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub(super) column_values: BTreeMap<String, Vec<Value>>,
+    pub(super) column_values: BTreeMap<String, ListedValues>,
     #[serde(rename = "where", skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) conditions: Conditions,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -337,19 +338,6 @@ pub fn add_later_names(rules: &Rules, lineage: &Lineage, aliases: &mut Aliases) 
     }
 }
 
-/// Returns the newest version of each table that has an id and was not dropped.
-pub(super) fn existing(tables: &[DescribedTable]) -> Vec<&DescribedTable> {
-    let mut newest = BTreeMap::<&str, &DescribedTable>::new();
-    for table in tables {
-        let Some(id) = &table.description.identity.id else { continue };
-        let latest = newest.entry(id).or_insert(table);
-        if latest.description.identity.revision < table.description.identity.revision {
-            *latest = table;
-        }
-    }
-    newest.into_values().filter(|table| !table.description.identity.is_dropped).collect()
-}
-
 /// Returns the additional table names against which filter rules match a DDL record, such as the
 /// partitioned parent table.
 ///
@@ -402,7 +390,7 @@ impl RuleFilter {
     fn parse(fields: &mut Fields<'_>) -> Self {
         let object_names = parse_string_list(fields, "objectNames");
         let operation_types = parse_string_list(fields, "operationTypes");
-        let column_values = column_values(fields);
+        let column_values = ListedValues::parse_all(fields);
         if !operation_types.iter().all(|name| OPERATION_TYPES.contains(&name.as_str())) {
             fields.wrong(
                 "operationTypes",
@@ -426,17 +414,13 @@ impl RuleFilter {
         filter
     }
 
-    fn compared_columns(&self) -> impl Iterator<Item = &String> {
-        self.conditions.keys().chain(&self.changed_columns)
-    }
-
     /// Returns the columns by whose values the filter selects rows.
     pub(super) fn value_columns(&self) -> impl Iterator<Item = &String> {
         self.column_values.keys().chain(self.conditions.keys())
     }
 
     pub(super) fn columns(&self) -> impl Iterator<Item = &String> {
-        self.column_values.keys().chain(self.compared_columns())
+        self.value_columns().chain(&self.changed_columns)
     }
 
     fn tests_columns(&self) -> bool {
@@ -448,48 +432,31 @@ impl RuleFilter {
         &'a self,
         aliases: &'a Aliases,
     ) -> impl Iterator<Item = &'a str> {
-        let has_updates = self.has_type(Operation::Update) == FilterMatch::Yes;
-        let has_deletes = self.has_type(Operation::Delete) == FilterMatch::Yes;
+        let has_old_rows = [Operation::Update, Operation::Delete]
+            .into_iter()
+            .any(|operation| self.has_type(operation) == FilterMatch::Yes);
         self.columns().filter_map(move |name| {
             let column = aliases.column(aliases.current_name(name))?;
-            let is_needed = if column.key {
-                has_updates && self.column_values.contains_key(name)
-            } else {
-                has_updates || has_deletes
-            };
-            if is_needed { Some(column.name.as_str()) } else { None }
+            (has_old_rows && !column.key).then_some(column.name.as_str())
         })
     }
 
     fn matches(&self, change: &ChangeEvent<'_>, aliases: Option<&Aliases>) -> FilterMatch {
         // A tombstone's aliases are those of all tables together, which only masks can use.
         let aliases = if change.operation == Operation::Tombstone { None } else { aliases };
-        let mut result = self
+        let result = self
             .match_table(change.qualified_table(), aliases)
             .min(self.has_type(change.operation));
-        if result != FilterMatch::No && self.compared_columns().next().is_some() {
-            let row = RowValues::of(change, aliases);
-            result = result
-                .min(row.satisfies(&self.conditions, self.assumes_null(change)))
-                .min(row.changes_any(&self.changed_columns));
-        }
-
-        if result == FilterMatch::No || self.column_values.is_empty() {
+        if result == FilterMatch::No || !self.tests_columns() {
             return result;
         }
 
-        let images = [change.envelope.before, change.envelope.after].into_iter().flatten();
-        let mut images =
-            images.filter_map(Image::parse).map(|image| self.has_values(&image, change, aliases));
-
-        // An update that moves a row into or out of the filter is an uncertain match, and so is one
-        // without a before image.
-        let row = match (images.next(), images.next()) {
-            (Some(one), None) if change.operation != Operation::Update => one,
-            (Some(before), Some(after)) if before == after => after,
-            _ => FilterMatch::Perhaps,
-        };
-        result.min(row)
+        let rows = RowValues::of(change, aliases);
+        let record = TestedRecord { rows, aliases, assumes_null: self.assumes_null(change) };
+        result
+            .min(record.passes(&self.conditions, ColumnCondition::test))
+            .min(record.passes(&self.column_values, ListedValues::test))
+            .min(record.changes_any(&self.changed_columns))
     }
 
     /// Returns the table names that the `objectNames` filter is compared with: the table's own name,
@@ -585,66 +552,6 @@ impl RuleFilter {
     pub(super) fn has_exact_names(&self) -> bool {
         !self.object_names.is_empty() && self.object_names.iter().all(|name| !name.contains('*'))
     }
-
-    /// Tests one row image against `columnValues`.
-    fn has_values(
-        &self,
-        image: &Image<'_>,
-        change: &ChangeEvent<'_>,
-        aliases: Option<&Aliases>,
-    ) -> FilterMatch {
-        let match_column = |(column, wanted): (&String, &Vec<Value>)| {
-            let column = aliases.and_then(|aliases| aliases.renamed.get(column)).unwrap_or(column);
-            let value = if change.lacks(column) { None } else { image.value(column) };
-            let value = value.or_else(|| {
-                (aliases?.is_added_later(column) && self.assumes_null(change)).then_some("null")
-            });
-            let value = value.and_then(|value| serde_json::from_str(value).ok());
-            let Some(value) = value else { return FilterMatch::Perhaps };
-
-            let kind = aliases.and_then(|aliases| ComparisonKind::of_named(aliases, column));
-            let kind = kind.filter(|kind| kind.has_notations());
-            let results =
-                wanted.iter().map(|it| match kind.and_then(|kind| kind.equal(&value, it)) {
-                    Some(is_equal) => is_equal.into(),
-                    None => compare(it, &value),
-                });
-            results.max().unwrap_or(FilterMatch::Perhaps)
-        };
-        self.column_values.iter().map(match_column).min().unwrap_or(FilterMatch::Yes)
-    }
-}
-
-/// Compares two JSON values. A number or boolean equals its text form, so `5` equals `"5"`.
-///
-/// This is needed because rows store decimals as strings, and because `treatAllColumnsAsStrings`
-/// shows clients every value as a string.
-fn compare(one: &Value, other: &Value) -> FilterMatch {
-    if one.is_null() || other.is_null() || (one.is_string() && other.is_string()) {
-        return (one == other).into();
-    }
-
-    let one = normalized_text(one);
-    let other = normalized_text(other);
-    if one == other {
-        return FilterMatch::Yes;
-    }
-
-    // Either one number in two notations, or two numbers that are equal as floats.
-    let is_near = one.parse::<f64>().is_ok_and(|one| other.parse() == Ok(one));
-    FilterMatch::from(is_near).min(FilterMatch::Perhaps)
-}
-
-/// Returns a JSON value as text, without trailing zeros after a decimal point. For example, `1.50`
-/// becomes `1.5`.
-fn normalized_text(value: &Value) -> String {
-    let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-    let ends_with_fraction = text.contains('.') && !text.contains(['e', 'E']);
-    if ends_with_fraction {
-        text.trim_end_matches('0').trim_end_matches('.').to_owned()
-    } else {
-        text
-    }
 }
 
 fn parse_string_list(fields: &mut Fields<'_>, name: &'static str) -> Vec<String> {
@@ -655,28 +562,4 @@ fn parse_string_list(fields: &mut Fields<'_>, name: &'static str) -> Vec<String>
         fields.wrong(name, &format!("must be a list of 1 to {MAX_LIST_ITEMS} strings"));
         Vec::new()
     })
-}
-
-fn column_values(fields: &mut Fields<'_>) -> BTreeMap<String, Vec<Value>> {
-    let Some(value) = fields.get("columnValues") else { return BTreeMap::new() };
-    let column = |(name, values): (&String, &Value)| Some((name.clone(), list(values)?.clone()));
-    value.as_object().and_then(|columns| columns.iter().map(column).collect()).unwrap_or_else(
-        || {
-            fields.wrong("columnValues", r#"must be an object such as {"status": ["OPEN", null]}"#);
-            BTreeMap::new()
-        },
-    )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn number_or_boolean_equals_its_text() {
-        assert_eq!(compare(&"10.50".into(), &10.5.into()), FilterMatch::Yes);
-        assert_eq!(compare(&true.into(), &"true".into()), FilterMatch::Yes);
-        assert_eq!(compare(&"10".into(), &1.into()), FilterMatch::No);
-        assert_eq!(compare(&"null".into(), &Value::Null), FilterMatch::No);
-    }
 }

@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_connector::{TableDescription, TableKey};
 
-use super::filter::{RuleFilter, Rules, existing};
-use super::lineage::DescribedTable;
-use super::row_versions::RowVersions;
-use super::warning::Warning;
+use super::filter::{RuleFilter, Rules};
+use crate::rules::lineage::{DescribedTable, existing};
+use crate::rules::row_versions::RowVersions;
+use crate::rules::warning::Warning;
 
 /// The way in which a column got its name.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::filter::Rules;
-use super::lineage::Aliases;
 use crate::decode::ChangeEvent;
+use crate::rules::lineage::Aliases;
 use crate::schema::SchemaAction;
 
 /// The columns by which one reader of a trail has tested rows.

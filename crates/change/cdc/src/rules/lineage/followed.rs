@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use super::lineage::Names;
+use super::Names;
 
 /// The names by which rules match each table, partitioned or not. A name's *holder* is the table that has it.
 ///

@@ -4,10 +4,10 @@ use highwater_connector::{Column, Dialect, Generation, HW_HEADER, Hw, TableDescr
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use super::comparison::ComparisonKind;
-use super::*;
 use crate::decode::ChangeEvent;
 use crate::generated::Inputs;
+use crate::rules::comparison::ComparisonKind;
+use crate::rules::*;
 use crate::schema::described_types::{DescribedType, DescribedTypes};
 use crate::schema::{LogicalType, ObservedColumns, SchemaHistory};
 
@@ -79,6 +79,7 @@ fn comparisons_are_exact_and_follow_the_column_type() {
         ["double precision", 0.1, {"eq": "0.10000000000000000001"}, true],
         ["uuid", "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11", {"eq": "A0EEBC999C0B4EF8BB6D6BB9BD380A11"}, true],
         ["public.citext", "Ann", {"eq": "aNN"}, true],
+        ["numeric", "1", {"lt": "inf"}, null],
         ["interval", "10 days", {"lt": "9 days"}, null],
         ["date", "2024-02-29", {"lt": "tomorrow"}, null],
     ]);
@@ -192,6 +193,42 @@ fn updates_are_decided_only_by_values_that_the_record_proves() {
 }
 
 #[test]
+fn where_and_column_values_read_the_same_values() {
+    let row = |total: Value| json!({"id": 1, "total": total});
+    let unchanged = |op: &str, before: Value, after: Value| json!({"op": op, "before": before, "after": after, "unchanged": "total"});
+    let placeholder = row(json!("?"));
+    for (column, record, expected) in [
+        ("id", json!({"op": "u", "after": row(json!("a"))}), Some(false)),
+        ("total", json!({"op": "u", "after": row(json!("a"))}), None),
+        ("total", unchanged("u", row(json!("a")), placeholder.clone()), Some(false)),
+        ("total", unchanged("u", row(json!("7")), json!({"id": 1})), Some(true)),
+        // Neither a placeholder nor the NULL of an old row that has only its key is a value.
+        ("total", unchanged("u", placeholder.clone(), placeholder.clone()), None),
+        ("total", unchanged("u", row(Value::Null), placeholder.clone()), None),
+        ("total", unchanged("d", placeholder.clone(), Value::Null), None),
+    ] {
+        for filter in
+            [json!({"where": {column: {"eq": "7"}}}), json!({"columnValues": {column: ["7"]}})]
+        {
+            assert_eq!(decide(&filter, "text", record.clone()), expected, "{filter} {record}");
+        }
+    }
+}
+
+#[test]
+fn the_serialized_rules_have_only_what_was_written() {
+    let written = concat!(
+        r#"[{"name":"n","action":"exclude","filter":{"objectNames":["s.t"],"#,
+        r#""operationTypes":["DML"],"columnValues":{"a":[1.50,null,"NaN",{"b":1}]},"#,
+        r#""where":{"b":{"ne":"NaN","lte":"2024-02-29","notIn":[2,true],"isNull":false}},"#,
+        r#""changedColumns":["c"]}}]"#,
+    );
+    let parse = || Rules::from_json(&written.parse().unwrap()).unwrap();
+    assert_eq!(serde_json::to_string(&parse()).unwrap(), written);
+    assert_eq!(parse(), parse());
+}
+
+#[test]
 fn an_invalid_condition_is_rejected_with_its_path() {
     for tests in json!([{}, 1, {"like": "a"}, {"gt": 1, "ne": null}, {"in": []}, {"isNull": 1}])
         .as_array()
@@ -209,6 +246,7 @@ fn rules_on_unlogged_or_masked_values_cause_warnings() {
     let count = |filter: Value| rule("include", &filter).undecidable(&tables, &partial).len();
     assert_eq!(count(json!({"columnValues": {"total": ["a"]}})), 1);
     assert_eq!(count(json!({"changedColumns": ["total"]})), 1);
+    assert_eq!(count(json!({"columnValues": {"id": [1]}})), 0);
     assert_eq!(count(json!({"where": {"id": {"gt": 1}}})), 0);
     assert_eq!(count(json!({"where": {"total": {"eq": 1}}, "operationTypes": ["INSERT"]})), 0);
     let masks = Masks::from_json(&json!([{"column": "total"}])).unwrap();
@@ -391,7 +429,7 @@ proptest! {
     #[test]
     fn decimals_are_ordered_like_integers(left in -1_200..1_200_i64, right in -120..120_i64, power in 0..3_u32) {
         let sign = if left < 0 { "-" } else { "" };
-        let value = json!(format!("{sign}{}.{:02}", left.abs() / 100, left.abs() % 100));
+        let value = format!("{sign}{}.{:02}", left.abs() / 100, left.abs() % 100);
         let operand = json!(format!("{right}e-{power}"));
         let expected = left.cmp(&(right * 10_i64.pow(2 - power)));
         prop_assert_eq!(ComparisonKind::Exact.order(&value, &operand), Some(expected));

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use super::catalog::{SourceCatalog, SourceColumn};
 use super::filter::Rules;
-use super::lineage::DescribedTable;
 use super::masks::{Masks, list_first_names};
-use super::review::present;
-use super::warning::OldValues;
+use crate::rules::catalog::{SourceCatalog, SourceColumn};
+use crate::rules::lineage::{DescribedTable, present};
+use crate::rules::names::is_topic_of;
+use crate::rules::warning::OldValues;
 
 /// The setting of an Oracle source that decides whether updates have their large objects.
 pub const LOB_MODE: &str = "cdc.lob.mode";
@@ -89,10 +89,6 @@ impl ReplacingWebhook {
         let partial = catalog.old_values.iter().filter(|it| names.contains(&it.table));
         PartialTables(partial.cloned().collect())
     }
-}
-
-fn is_topic_of(topic: &str, table: &str) -> bool {
-    topic.strip_suffix(table).is_some_and(|prefix| prefix.ends_with('.'))
 }
 
 /// The tables of a [`ReplacingWebhook`] whose updates can lack values.

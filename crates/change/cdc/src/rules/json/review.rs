@@ -4,14 +4,21 @@ use std::collections::BTreeSet;
 
 use highwater_connector::{Column, nearest};
 
-use super::agreement::{OperandTest, check_listed, is_user_defined, needs_catalog};
-use super::catalog::SourceCatalog;
-use super::filter::{RuleFilter, Rules, existing};
-use super::lineage::DescribedTable;
+use super::condition::ListedValues;
+use super::filter::{RuleFilter, Rules};
 use super::masks::{DELIVERED_SO_FAR, Masks, list_first_names};
-use super::warning::{Warning, newest};
 use crate::encode::ValueModes;
+use crate::rules::agreement::{OperandTest, check_listed, is_user_defined, needs_catalog};
+use crate::rules::catalog::SourceCatalog;
+use crate::rules::lineage::{DescribedTable, present};
+use crate::rules::names::is_topic_of;
+use crate::rules::warning::Warning;
 use crate::schema::described_types::DescribedType;
+
+/// Checks rules and masks against all described table versions.
+pub fn warnings(rules: &Rules, masks: &Masks, tables: &[DescribedTable]) -> Vec<Warning> {
+    Review::of(rules, masks, tables, &SourceCatalog::default()).warnings
+}
 
 /// The result of checking rules and masks against tables.
 #[derive(Clone, Debug, Default)]
@@ -133,7 +140,7 @@ impl Review {
 
         let operands = filter.conditions.get(*name).into_iter().flat_map(|tests| tests.operands());
         let listed = if is_altered { None } else { filter.column_values.get(*name) };
-        let listed = listed.into_iter().flatten();
+        let listed = listed.into_iter().flat_map(ListedValues::values);
         let described = &DescribedType::unresolved(description, column);
         let results =
             operands.map(|operand| OperandTest { column, described, facts, operand }.check());
@@ -186,16 +193,6 @@ impl<'a> TestedName<'a> {
     }
 }
 
-/// Returns the newest version of each table that has not been dropped.
-pub(super) fn present(tables: &[DescribedTable]) -> Vec<&DescribedTable> {
-    let mut present = newest(tables);
-    // Tables without an id are found by name, and the others by id.
-    present.retain(|table| table.description.identity.id.is_none());
-    present.extend(existing(tables));
-    present.sort_by(|one, other| one.description.table.cmp(&other.description.table));
-    present
-}
-
 impl Rules {
     fn tested<'a>(&'a self, tables: &'a [DescribedTable]) -> Vec<TestedName<'a>> {
         let mut present = present(tables);
@@ -233,11 +230,9 @@ impl Rules {
     /// Warns about the tables whose rows all pass a test, because they lack its column. If the
     /// reader's `topics` are all named after tables, only those tables count.
     pub fn passing_tables(&self, tables: &[DescribedTable], topics: &[&str]) -> Vec<Warning> {
-        let is_topic_of = |topic: &str, table: &DescribedTable| {
-            topic.strip_suffix(&table.description.table).is_some_and(|rest| rest.ends_with('.'))
-        };
-        let has_topic = |table: &DescribedTable| topics.iter().any(|it| is_topic_of(it, table));
-        let has_table = |topic: &&str| tables.iter().any(|it| is_topic_of(topic, it));
+        let is_own = |topic: &str, it: &DescribedTable| is_topic_of(topic, &it.description.table);
+        let has_topic = |table: &DescribedTable| topics.iter().any(|it| is_own(it, table));
+        let has_table = |topic: &&str| tables.iter().any(|it| is_own(topic, it));
         let reads_all = topics.is_empty() || !topics.iter().all(has_table);
 
         let warning = |tested: &TestedName<'_>| {

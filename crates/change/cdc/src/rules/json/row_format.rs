@@ -3,17 +3,17 @@
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::lineage::Aliases;
 use super::masks::Masks;
-use super::typed::typed_column_value;
 use crate::decode::Image;
+use crate::rules::lineage::Aliases;
+use crate::rules::typed::typed_column_value;
 
 /// The settings with which the rows and keys of one table version are rewritten.
 #[derive(Clone, Copy, Debug)]
 pub struct RowFormat<'a> {
     /// The masks to apply.
     pub masks: &'a Masks,
-    /// Whether values are converted with [`typed_value`](super::typed_value).
+    /// Whether values are converted with [`typed_value`](crate::rules::typed_value).
     pub typed_values: bool,
     /// The table's qualified name, if the record has one.
     pub table: Option<&'a str>,

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::fields::{Fields, parse_attribute};
-use super::lineage::{Aliases, DescribedTable};
-use super::pattern::{fits, is_other_form};
-use super::review::present;
-use super::warning::Warning;
 use crate::decode::ChangeEvent;
+use crate::rules::fields::{Fields, parse_attribute};
+use crate::rules::lineage::{Aliases, DescribedTable, present};
+use crate::rules::names::{fits, is_other_form};
+use crate::rules::shape::text_of;
+use crate::rules::warning::Warning;
 use crate::schema::SchemaAction;
 
 /// The closing words of the warning that a column mask or filter rule matches no table or column.
@@ -262,10 +262,7 @@ impl Mask {
     /// Replaces a JSON value with `****` followed by its last `keep_last` characters. If that would
     /// reveal more than half of the value, returns only `****`. Null stays null.
     pub fn apply(&self, json: &str) -> Value {
-        let text = match serde_json::from_str::<Option<String>>(json) {
-            Ok(None) => return Value::Null,
-            text => text.ok().flatten().unwrap_or_else(|| json.to_owned()),
-        };
+        let Some(text) = text_of(json) else { return Value::Null };
         let length = text.chars().count();
         let visible_length = if length >= 2 * self.keep_last { self.keep_last } else { 0 };
         "****".chars().chain(text.chars().skip(length - visible_length)).collect::<String>().into()
@@ -285,7 +282,7 @@ fn table_names<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rules::tests::orders;
+    use crate::rules::json::tests::orders;
 
     #[test]
     fn an_unmatched_mask_names_the_tables_that_show_its_column() {
