@@ -19,6 +19,7 @@ use highwater_api::topics::{
 use highwater_cdc::decode::{ChangeEvent, Image, key_columns};
 use highwater_cdc::schema::LogicalType;
 use highwater_cdc::schema::described_types::DescribedTypes;
+use highwater_cdc::types::remove_labels;
 use highwater_connector::{TableDescription, advice};
 use highwater_kafka_client::{Bootstrap, ErrorCode, OffsetSpec, ReadRecord};
 use highwater_pipeline_traits::cluster::Cluster;
@@ -304,9 +305,8 @@ fn without_data(original: &TableDescription) -> serde_json::Value {
             labels.clear();
         }
         let is_domain = described.base != column.source_type;
-        for name in [&mut column.source_type, &mut column.type_id] {
-            name.truncate(name.find("('").unwrap_or(name.len()));
-        }
+        remove_labels(&mut column.source_type);
+        remove_labels(&mut column.type_id);
 
         let types = types
             .get_or_insert_with(|| described.database.map(DescribedTypes::new).unwrap_or_default());

@@ -3,9 +3,8 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
 use highwater_cdc::encode::{BinaryMode, DecimalMode, TimeMode, ValueModes};
-use highwater_cdc::rules::events::SimpleType;
-use highwater_cdc::schema::described_types::DescribedType;
-use highwater_cdc::schema::{Dialect, LogicalType};
+use highwater_cdc::rules::events::{FieldType, JsonForm};
+use highwater_cdc::schema::LogicalType;
 use highwater_connect_data::Decimal;
 use jiff::SignedDuration;
 use jiff::civil::{Date, date};
@@ -99,14 +98,13 @@ impl ValueEncoding {
     }
 
     /// Returns the representation of a type in the format `simple`.
-    pub(crate) fn of_simple(described: &DescribedType) -> Self {
-        let is_zoned = matches!(described.logical, LogicalType::ZonedTimestamp { .. });
-        let is_in_utc = matches!(described.dialect, Dialect::Postgres | Dialect::MySql);
-        match SimpleType::of(described) {
-            _ if described.logical == LogicalType::Binary => Self::Base64,
-            SimpleType::Number | SimpleType::Text => Self::SourceText,
-            SimpleType::Timestamp if is_in_utc || !is_zoned => Self::Rfc3339,
-            _ => Self::Irreversible,
+    pub(crate) const fn of_simple(form: &JsonForm) -> Self {
+        match form.kind {
+            _ if form.is_array || !form.is_reversible => Self::Irreversible,
+            FieldType::Json => Self::Irreversible,
+            FieldType::Binary => Self::Base64,
+            FieldType::Timestamp => Self::Rfc3339,
+            _ => Self::SourceText,
         }
     }
 

@@ -8,8 +8,8 @@ use serde::de::IgnoredAny;
 use serde_json::{Number, Value};
 
 use super::times::{clock, timestamp};
-use crate::schema::LogicalType;
-use crate::schema::described_types::{logical_type_of_name, unresolved_logical_type};
+use crate::schema::described_types::{kind_of_name, unresolved_kind};
+use crate::types::DataType;
 
 /// The JSON type of a column that can hold any JSON value.
 pub const ANY_JSON: &str = "json";
@@ -19,16 +19,15 @@ const MAX_DEPTH: usize = 64;
 
 /// Returns the JSON type of a column's typed values, if the conversion changes it.
 pub fn typed_column_json_type(table: &TableDescription, column: &Column) -> Option<&'static str> {
-    match element_type(&column.source_type) {
-        Some(_) => Some("array"),
-        None if unresolved_logical_type(table, column) == LogicalType::Json => Some(ANY_JSON),
-        None => None,
+    match unresolved_kind(table, column) {
+        DataType::Json => Some(ANY_JSON),
+        kind => kind.listed_element().map(|_| "array"),
     }
 }
 
 /// Converts the JSON text of a column's value. Returns `None` if the value stays as it is.
 pub fn typed_value(source_type: &str, json: &str) -> Option<String> {
-    converted(source_type, &logical_type_of_name(source_type), json)
+    converted(&kind_of_name(source_type), json)
 }
 
 /// Does what [`typed_value`] does, with the type that a table's description states.
@@ -37,46 +36,33 @@ pub fn typed_column_value(table: &TableDescription, column: &Column, json: &str)
     if !json.starts_with('"') {
         return None;
     }
-    converted(&column.source_type, &unresolved_logical_type(table, column), json)
+    converted(&unresolved_kind(table, column), json)
 }
 
-fn converted(source_type: &str, kind: &LogicalType, json: &str) -> Option<String> {
-    use LogicalType as T;
-
-    let text = || serde_json::from_str::<String>(json).ok();
-    if let Some(element) = element_type(source_type) {
-        return array(&logical_type_of_name(element), &text()?);
-    }
+fn converted(kind: &DataType, json: &str) -> Option<String> {
+    use DataType as T;
 
     match kind {
-        T::Json
+        T::Array(_)
+        | T::Json
         | T::Date
-        | T::Timestamp { .. }
-        | T::ZonedTimestamp { .. }
-        | T::Time { .. }
-        | T::SignedTime { .. }
-        | T::ZonedTime => scalar(kind, &text()?),
+        | T::Timestamp(_)
+        | T::ZonedTimestamp(_)
+        | T::Time(_)
+        | T::SignedTime(_)
+        | T::ZonedTime => typed_json(kind, &serde_json::from_str::<String>(json).ok()?),
         _ => None,
     }
 }
 
-pub(super) fn element_type(source_type: &str) -> Option<&str> {
-    let element = source_type.strip_suffix("[]")?;
-    let name = element.split('(').next()?.rsplit('.').next()?;
-    // Arrays of these types do not separate their elements with commas.
-    if matches!(name, "box" | "geometry" | "geography") {
-        return None;
-    }
-
-    Some(element)
-}
-
-pub(super) fn scalar(kind: &LogicalType, text: &str) -> Option<String> {
-    use LogicalType as T;
+/// Returns the typed JSON for the source's text of a value, or `None` if it stays a string.
+pub(super) fn typed_json(kind: &DataType, text: &str) -> Option<String> {
+    use DataType as T;
 
     match kind {
+        T::Array(_) => array(kind.listed_element()?, text),
         T::Boolean => matches!(text, "t" | "f").then(|| (text == "t").to_string()),
-        T::Int8 | T::Int16 | T::Int32 | T::Int64 | T::Float32 | T::Float64 => {
+        T::Integer(_) | T::Year | T::Float32 | T::Float64 => {
             text.parse::<Number>().ok().map(|_| text.to_owned())
         }
         T::Json => {
@@ -84,12 +70,12 @@ pub(super) fn scalar(kind: &LogicalType, text: &str) -> Option<String> {
             is_embeddable(text).then(|| text.trim().replace(['\n', '\r'], " "))
         }
         // Without its database, Oracle's DATE is taken for a date, although it has a time.
-        T::Date | T::Timestamp { .. } | T::ZonedTimestamp { .. } => {
+        T::Date | T::Timestamp(_) | T::ZonedTimestamp(_) => {
             timestamp(text)?;
             let (date, time) = text.split_once(' ').filter(|(date, _)| date.len() == 10)?;
             Some(Value::from(format!("{date}T{}", rfc_3339_time(time)?)).to_string())
         }
-        T::Time { .. } | T::SignedTime { .. } | T::ZonedTime => {
+        T::Time(_) | T::SignedTime(_) | T::ZonedTime => {
             Some(Value::from(rfc_3339_time(text)?).to_string())
         }
         _ => None,
@@ -127,14 +113,14 @@ fn rfc_3339_time(text: &str) -> Option<String> {
 }
 
 /// Converts a PostgreSQL array. One with explicit bounds, such as `[0:1]={7,8}`, is not converted.
-pub(super) fn array(kind: &LogicalType, text: &str) -> Option<String> {
+fn array(kind: &DataType, text: &str) -> Option<String> {
     let mut out = String::with_capacity(text.len());
     if dimension(kind, text, MAX_DEPTH, &mut out)?.is_empty() { Some(out) } else { None }
 }
 
 /// Converts the list in braces at the start of `text`, and returns the remaining text.
 fn dimension<'a>(
-    kind: &LogicalType,
+    kind: &DataType,
     text: &'a str,
     levels: usize,
     out: &mut String,
@@ -160,14 +146,14 @@ fn dimension<'a>(
 }
 
 /// Converts the array element at the start of `text`, and returns the remaining text.
-fn element<'a>(kind: &LogicalType, text: &'a str, out: &mut String) -> Option<&'a str> {
+fn element<'a>(kind: &DataType, text: &'a str, out: &mut String) -> Option<&'a str> {
     let (value, rest) = if text.starts_with('"') {
         crate::encode::composite::item(text)?
     } else {
         let (bare, rest) = text.split_at(text.find([',', '}'])?);
         (if bare == "NULL" { None } else { Some(bare.into()) }, rest)
     };
-    let converted = value.as_deref().and_then(|value| scalar(kind, value));
+    let converted = value.as_deref().and_then(|value| typed_json(kind, value));
     out.push_str(&converted.unwrap_or_else(|| Value::from(value).to_string()));
     Some(rest)
 }

@@ -1,5 +1,5 @@
-//! The logical types that a table description carries in its notes, and the one classifier for the
-//! descriptions of earlier releases, which have only type names.
+//! The types that a table description carries in its notes, and the [`DataType`] that follows for a
+//! column from them and from its type's name. Descriptions of earlier releases have only the names.
 //!
 //! Types are no part of a version's identity, so they never begin a version or cause a snapshot.
 
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::{ColumnSchema, LogicalType};
-use crate::types::{ColumnType, SqlType, dialect_of, split_type};
+use crate::types::{DataType, GeometryKind, TextKind, dialect_of, element_name};
 
 const NOTES_MEMBER: &str = "types";
 
@@ -64,7 +64,9 @@ pub struct DescribedType {
     pub database: Option<Dialect>,
     /// The dialect in which the type's name is read.
     pub dialect: Dialect,
-    /// The meaning of the database's text. An enumeration has no labels, because they can change.
+    /// The meaning of the values, with a domain resolved.
+    pub kind: DataType,
+    /// The same in the terms of Debezium's formats, as the description's notes store it.
     pub logical: LogicalType,
     /// The type's name, with a domain resolved.
     pub base: String,
@@ -91,40 +93,34 @@ impl DescribedType {
     }
 
     /// Returns true if the type's first word is one of `names`, in any case and in any schema. It
-    /// tells apart the types that share a logical type, such as `text` and `citext`.
+    /// tells apart the types that share a [`DataType`], such as `json` and `jsonb`.
     pub fn has_name(&self, names: &[&str]) -> bool {
         let word = self.base.split(['(', ' ']).next().unwrap_or_default();
         let word = word.rsplit('.').next().unwrap_or_default();
         names.iter().any(|name| name.eq_ignore_ascii_case(word))
     }
 
-    /// Returns true for text whose trailing spaces do not count. MySQL removes them from its records.
-    pub fn is_fixed_text(&self) -> bool {
-        self.logical == LogicalType::Text && (self.is_padded || self.has_name(&["char"]))
-    }
-
-    /// Returns true for MySQL's `BIGINT UNSIGNED`, an integer that only a decimal can hold.
-    pub fn is_wide_integer(&self) -> bool {
-        matches!(self.logical, LogicalType::Decimal { .. }) && self.has_name(&["bigint"])
-    }
-
     /// Returns true for a type without a logical type of its own that Debezium's formats encode.
     pub(crate) fn is_structured(&self) -> bool {
         const NAMES: [&str; 7] =
             ["bit", "interval", "hstore", "point", "geometry", "geography", "vector"];
-        self.logical == LogicalType::Other && (self.base.ends_with("[]") || self.has_name(&NAMES))
+        let is_array = matches!(self.kind, DataType::Array(_));
+        self.logical == LogicalType::Other && (is_array || self.has_name(&NAMES))
     }
 }
 
-/// Returns the logical type of [`DescribedType::unresolved`], at less cost.
-pub(crate) fn unresolved_logical_type(table: &TableDescription, column: &Column) -> LogicalType {
+/// Returns the kind of [`DescribedType::unresolved`] at less cost, possibly without its size.
+pub(crate) fn unresolved_kind(table: &TableDescription, column: &Column) -> DataType {
     let note = ColumnNote::of(table, column).without_domain();
-    note.stated().unwrap_or_else(|| classify(note.dialect(), note.declared))
+    match note.stated() {
+        Some(logical) if element_name(note.declared).is_none() => data_type(&logical),
+        _ => DataType::parse(note.dialect(), note.declared),
+    }
 }
 
-/// Returns the logical type of a name whose database is unknown.
-pub(crate) fn logical_type_of_name(declared: &str) -> LogicalType {
-    classify(infer_dialect(declared), declared)
+/// Returns the type of a name whose database is unknown.
+pub(crate) fn kind_of_name(declared: &str) -> DataType {
+    DataType::parse(infer_dialect(declared), declared)
 }
 
 /// The type of one column, according to its table description.
@@ -174,19 +170,29 @@ impl<'a> ColumnNote<'a> {
     fn described(&self) -> DescribedType {
         let base = self.base();
         let dialect = self.dialect();
-        let parsed = ColumnType::parse(dialect, base);
-        let length = match parsed.kind {
-            SqlType::Text(length) | SqlType::Binary(length) => length.map(|it| it as usize),
-            _ => None,
+        let parsed = DataType::parse(dialect, base);
+        let (length, is_padded) = match parsed {
+            DataType::Text(_, length) => (length, parsed.has_padded_text(dialect)),
+            DataType::Binary { length, is_padded } => (length, is_padded),
+            _ => (None, false),
+        };
+
+        // The name has more detail, so a stated type replaces it only where the two disagree.
+        let named = logical_type(&parsed);
+        let stated = self.stated().filter(|stated| *stated != named);
+        let kind = match &stated {
+            Some(stated) if !matches!(parsed, DataType::Array(_)) => data_type(stated),
+            _ => parsed,
         };
 
         DescribedType {
             database: self.database,
             dialect,
-            logical: self.stated().unwrap_or_else(|| classify_parsed(dialect, base, parsed.kind)),
+            kind,
+            logical: stated.unwrap_or(named),
             base: base.to_owned(),
-            length,
-            is_padded: parsed.is_padded || base.starts_with("binary("),
+            length: length.map(|it| it as usize),
+            is_padded,
         }
     }
 }
@@ -372,62 +378,87 @@ fn infer_dialect(declared: &str) -> Dialect {
 }
 
 fn classify(dialect: Dialect, declared: &str) -> LogicalType {
-    classify_parsed(dialect, declared, ColumnType::parse(dialect, declared).kind)
+    logical_type(&DataType::parse(dialect, declared))
 }
 
-fn classify_parsed(dialect: Dialect, declared: &str, kind: SqlType) -> LogicalType {
+/// Returns the logical type that a description's notes store for a type.
+fn logical_type(kind: &DataType) -> LogicalType {
+    use DataType as D;
     use LogicalType as T;
 
-    match kind {
-        SqlType::Boolean => T::Boolean,
-        SqlType::Integer(..=8) => T::Int8,
-        SqlType::Integer(9..=16) => T::Int16,
-        SqlType::Integer(17..=32) => T::Int32,
-        SqlType::Integer(_) => T::Int64,
-        SqlType::Decimal(Some((precision, scale))) => {
+    match *kind {
+        D::Boolean => T::Boolean,
+        D::Integer(..=8) => T::Int8,
+        D::Integer(9..=16) | D::Year => T::Int16,
+        D::Integer(17..=32) => T::Int32,
+        D::Integer(_) => T::Int64,
+        D::WideInteger => T::Decimal { precision: 20, scale: 0 },
+        D::Decimal(Some((precision, scale))) => {
             T::Decimal { precision: precision as i32, scale: scale as i32 }
         }
-        SqlType::Decimal(None) => T::VariableDecimal,
-        SqlType::Float32 => T::Float32,
-        SqlType::Float64 => T::Float64,
-        SqlType::Date => T::Date,
-        SqlType::Time(digits) if dialect == Dialect::MySql => {
-            T::SignedTime { precision: digits as usize }
-        }
-        SqlType::Time(digits) => T::Time { precision: digits as usize },
-        SqlType::Timestamp(digits) => T::Timestamp { precision: digits as usize },
-        SqlType::ZonedTimestamp(digits) => T::ZonedTimestamp { precision: digits as usize },
-        SqlType::Interval(_) => T::Interval,
-        SqlType::Text(_) => T::Text,
-        SqlType::Binary(None) if dialect == Dialect::MySql && !declared.contains("blob") => {
-            if declared.contains("binary") {
-                T::Binary
-            } else {
-                T::Spatial { is_point: declared == "point" }
-            }
-        }
-        SqlType::Binary(_) => T::Binary,
-        SqlType::Uuid => T::Uuid,
-        SqlType::Json => T::Json,
-        SqlType::Bits(length) => T::FixedBits(length as i32),
-        SqlType::Other | SqlType::Unknown => classify_unparsed(dialect, declared),
+        D::Decimal(None) => T::VariableDecimal,
+        D::Money => T::Money,
+        D::Float32 => T::Float32,
+        D::Float64 => T::Float64,
+        D::Date => T::Date,
+        D::Time(digits) => T::Time { precision: digits as usize },
+        D::SignedTime(digits) => T::SignedTime { precision: digits as usize },
+        D::ZonedTime => T::ZonedTime,
+        D::Timestamp(digits) => T::Timestamp { precision: digits as usize },
+        D::ZonedTimestamp(digits) => T::ZonedTimestamp { precision: digits as usize },
+        D::Interval(_) => T::Interval,
+        D::Text(..) => T::Text,
+        D::Binary { .. } => T::Binary,
+        D::Bits(length) => T::FixedBits(length as i32),
+        D::Uuid => T::Uuid,
+        D::Json => T::Json,
+        D::Enum => T::Enum(Vec::new()),
+        D::Geometry(GeometryKind::Spatial { is_point }) => T::Spatial { is_point },
+        // A source states the encoding of these types separately, if Debezium has one.
+        _ => T::Other,
     }
 }
 
-/// Classifies the types that sinks copy as text.
-fn classify_unparsed(dialect: Dialect, declared: &str) -> LogicalType {
+/// Returns the meaning of a logical type that a source has stated.
+fn data_type(stated: &LogicalType) -> DataType {
+    use DataType as D;
     use LogicalType as T;
 
-    let (words, ..) = split_type(&declared.to_ascii_lowercase());
-    match (dialect, words.as_str()) {
-        (_, "json") => T::Json,
-        (Dialect::Postgres, "name") => T::Text,
-        (Dialect::Postgres, name) if name.rsplit('.').next() == Some("citext") => T::Text,
-        (Dialect::Postgres, "money") => T::Money,
-        (Dialect::Postgres, "time with time zone" | "timetz") => T::ZonedTime,
-        (Dialect::Postgres, "timestamptz") => T::ZonedTimestamp { precision: 6 },
-        (Dialect::MySql, "uuid") => T::Uuid,
-        (Dialect::MySql, _) if declared.starts_with("enum(") => T::Enum(Vec::new()),
-        _ => T::Other,
+    match *stated {
+        T::Boolean => D::Boolean,
+        T::Int8 => D::Integer(8),
+        T::Int16 => D::Integer(16),
+        T::Int32 => D::Integer(32),
+        T::Int64 => D::Integer(64),
+        T::Year => D::Year,
+        T::Decimal { precision, scale } => {
+            D::Decimal(u32::try_from(precision).ok().zip(u32::try_from(scale).ok()))
+        }
+        T::PreciseInteger { precision } => D::Decimal(u32::try_from(precision).ok().zip(Some(0))),
+        T::VariableDecimal => D::Decimal(None),
+        T::Money => D::Money,
+        T::Float32 => D::Float32,
+        T::Float64 => D::Float64,
+        T::Date => D::Date,
+        T::Time { precision } => D::Time(precision as u32),
+        T::SignedTime { precision } => D::SignedTime(precision as u32),
+        T::ZonedTime => D::ZonedTime,
+        T::Timestamp { precision } => D::Timestamp(precision as u32),
+        T::ZonedTimestamp { precision } => D::ZonedTimestamp(precision as u32),
+        T::Interval => D::Interval(6),
+        T::Text => D::Text(TextKind::Varying, None),
+        T::Binary => D::Binary { length: None, is_padded: false },
+        T::FixedBits(length) => D::Bits(length.unsigned_abs()),
+        T::Uuid => D::Uuid,
+        T::Json => D::Json,
+        T::Xml => D::Xml,
+        T::Enum(_) => D::Enum,
+        T::EnumSet(_) => D::Set,
+        T::Vector { .. } | T::SparseVector => D::Vector,
+        T::Point => D::Geometry(GeometryKind::Figure),
+        T::Geometry { .. } => D::Geometry(GeometryKind::Gis),
+        T::Spatial { is_point } => D::Geometry(GeometryKind::Spatial { is_point }),
+        // Only a name that ends with `[]` promises the text of a PostgreSQL array.
+        _ => D::Other,
     }
 }

@@ -9,6 +9,10 @@ use super::{Conversion, DeclaredType, Mask};
 
 /// A column's type, independent of the database. Each variant's documentation shows the text format
 /// in which a source must supply its values.
+///
+/// It says how a source encodes the values, which can depend on its settings, and histories store
+/// it. Rules and destinations decide by [`DataType`](crate::types::DataType), which depends only on
+/// the column and can gain types without changing a stored format.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[expect(missing_docs, reason = "precision and scale have their SQL meanings")]

@@ -1,6 +1,8 @@
-//! Column types that are independent of any database.
+//! The types that the tables of all SQL databases and lakes have in common.
 
-/// The set of values that a column can hold. Values are text in PostgreSQL's input syntax.
+/// The set of values that a table's column can hold. Values are text in PostgreSQL's input syntax.
+///
+/// It is the part of a [`DataType`](super::DataType) that decides whether a value fits a column.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SqlType {
     /// `true` or `false`.

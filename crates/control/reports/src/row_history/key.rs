@@ -3,8 +3,8 @@
 //! Both sides are reduced to a normal form of the column's type, so `1.5` finds `1.50`. Numbers stay
 //! text, so no digit is lost.
 
-use highwater_cdc::schema::LogicalType;
 use highwater_cdc::schema::described_types::DescribedType;
+use highwater_cdc::types::{DataType, TextKind};
 use highwater_connector::{Column, Dialect, TableDescription};
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use jiff::SignedDuration;
@@ -30,23 +30,21 @@ pub(super) enum KeyType {
 
 impl KeyType {
     pub(super) fn of(table: &TableDescription, column: &Column) -> Self {
-        use LogicalType as T;
+        use DataType as T;
 
         let described = DescribedType::of(table, column);
         let is_oracle = described.dialect == Dialect::Oracle;
-        match described.logical {
+        match described.kind {
             _ if column.json_type == "number" => Self::Number,
             _ if column.json_type == "boolean" => Self::Boolean,
-            T::Int16 | T::Int32 | T::Int64 | T::Decimal { .. } | T::VariableDecimal | T::Money => {
-                Self::Number
-            }
+            T::Integer(_) | T::WideInteger | T::Year | T::Decimal(_) | T::Money => Self::Number,
             T::Uuid => Self::Uuid,
             // Oracle's records have bytes in base64.
-            T::Binary if !is_oracle => Self::Binary,
-            T::Date | T::Timestamp { .. } => Self::Timestamp,
-            T::ZonedTimestamp { .. } => Self::ZonedTimestamp,
-            T::Time { .. } | T::SignedTime { .. } => Self::Time,
-            T::Text if described.is_fixed_text() => Self::PaddedText,
+            T::Binary { .. } if !is_oracle => Self::Binary,
+            T::Date | T::Timestamp(_) => Self::Timestamp,
+            T::ZonedTimestamp(_) => Self::ZonedTimestamp,
+            T::Time(_) | T::SignedTime(_) => Self::Time,
+            T::Text(TextKind::Fixed, _) => Self::PaddedText,
             _ => Self::Text,
         }
     }

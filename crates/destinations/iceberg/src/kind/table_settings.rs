@@ -1,6 +1,7 @@
 //! Compares the settings of single tables and columns with the source's catalog (rule U5). No I/O.
 
-use highwater_cdc::apply::{ColumnType, HISTORY_COLUMNS, SqlType};
+use highwater_cdc::apply::HISTORY_COLUMNS;
+use highwater_cdc::types::{ColumnType, DataType, SqlType};
 use highwater_connector::{name_part, nearest, patterns};
 use highwater_pipeline_traits::connector::{is_history, is_set};
 use highwater_pipeline_traits::error::{CommandError, Exit};
@@ -139,7 +140,8 @@ impl TableSettings<'_> {
     /// Returns true for a number that no Iceberg decimal covers, so that it becomes a string by default.
     fn is_unbounded(&self, column: &CatalogColumn) -> bool {
         let source = self.source_type(column);
-        let is_number = matches!(source, SqlType::Decimal(_)) || column.declared == "money";
+        let is_money = DataType::parse(self.received.dialect, &column.declared) == DataType::Money;
+        let is_number = matches!(source, SqlType::Decimal(_)) || is_money;
         is_number && iceberg_type(source, column.is_key) == Type::String
     }
 

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use highwater_cdc::apply::{ColumnType, HISTORY_COLUMNS, SqlType};
-use highwater_connector::{Column, HiddenColumn, TableDescription, name_part};
+use highwater_cdc::apply::HISTORY_COLUMNS;
+use highwater_cdc::batch::TableVersion;
+use highwater_cdc::types::{ColumnType, DataType, SqlType};
+use highwater_connector::{Column, Dialect, HiddenColumn, TableDescription, name_part};
 use serde::{Deserialize, Serialize};
 
-use super::layout::Layout;
 use super::value::{convert, iceberg_type, is_convertible};
 use crate::format::{Field, Schema, Successors, Type};
 use crate::settings::{Choices, Settings};
@@ -129,7 +130,7 @@ impl Plan {
 
 /// Computes a [`Plan`] from a table's current fields and a new version of its source table.
 pub(super) struct Planner<'a> {
-    pub(super) layout: &'a Layout,
+    pub(super) layout: &'a TableVersion,
     /// The table's present fields. Empty for a new table.
     pub(super) fields: &'a [Field],
     pub(super) mapping: &'a Mapping,
@@ -140,13 +141,13 @@ pub(super) struct Planner<'a> {
 }
 
 /// Returns the entry of `iceberg.string.columns` that names a column.
-pub(super) fn string_entry(layout: &Layout, column: &str) -> String {
+pub(super) fn string_entry(layout: &TableVersion, column: &str) -> String {
     format!("{}.{}", layout.description.table, name_part(column))
 }
 
 impl<'a> Planner<'a> {
     pub(super) fn new(
-        layout: &'a Layout,
+        layout: &'a TableVersion,
         fields: &'a [Field],
         mapping: &'a Mapping,
         settings: &'a Settings,
@@ -243,8 +244,9 @@ impl<'a> Planner<'a> {
             |earlier| [string_entry(self.layout, &column.name)].into_iter().chain(earlier);
         let source = ColumnType::of(self.layout.dialect, column).kind;
         let mut kind = iceberg_type(source, column.key);
-        let is_number = kind == Type::String
-            && (matches!(source, SqlType::Decimal(_)) || column.source_type == "money");
+        let dialect = self.layout.dialect.unwrap_or(Dialect::Postgres);
+        let is_money = DataType::parse(dialect, &column.source_type) == DataType::Money;
+        let is_number = kind == Type::String && (matches!(source, SqlType::Decimal(_)) || is_money);
         let was_unbounded = old.is_some_and(|old| old.is_unbounded);
         // A description does not show that a domain is a decimal, but the operator may know.
         let may_be_number = is_number || source == SqlType::Other;

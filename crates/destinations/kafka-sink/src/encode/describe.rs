@@ -5,13 +5,13 @@
 
 use std::collections::BTreeMap;
 
-use highwater_cdc::apply::split_type;
 use highwater_cdc::encode::{Format, JsonEncoder, NameMode, TimeMode};
-use highwater_cdc::rules::events::SimpleTable;
+use highwater_cdc::rules::events::{JsonForm, SimpleTable};
 use highwater_cdc::schema::described_types::{DescribedType, DescribedTypes};
 use highwater_cdc::schema::{
     ColumnSchema, Key, LogicalType, TableSchema, is_excluded, may_be_left_out, may_be_masked,
 };
+use highwater_cdc::types::{DataType, split_type};
 use highwater_cdc::{Cell, Op};
 use highwater_connector::{Column, Dialect, TableDescription, name_parts};
 use serde::Deserialize;
@@ -109,7 +109,6 @@ impl LayoutContext<'_> {
             relaxed: schema.relaxed(),
             simple: self.settings.is_simple.then(|| SimpleTable::new(name, &description)),
             record_key: RecordKey::Primary,
-            description,
             key,
             omittable,
             masked,
@@ -219,9 +218,11 @@ impl LayoutContext<'_> {
             fields: vec![field],
             is_optional: column.is_optional,
             encoding: match types.column(described) {
-                typed if self.settings.is_simple => ValueEncoding::of_simple(&typed),
+                typed if self.settings.is_simple => {
+                    ValueEncoding::of_simple(&JsonForm::of(&typed, described))
+                }
                 DescribedType {
-                    dialect: Dialect::Oracle, logical: LogicalType::Binary, ..
+                    dialect: Dialect::Oracle, kind: DataType::Binary { .. }, ..
                 } => ValueEncoding::Base64,
                 _ => ValueEncoding::of(&column.logical_type, modes),
             },
@@ -312,9 +313,13 @@ fn with_schema_name(mut column: ColumnSchema, source_type: &str) -> ColumnSchema
         LogicalType::Array(item) => &mut **item,
         scalar => scalar,
     };
-    match source_type.trim_end_matches("[]").rsplit('.').next() {
-        Some("ltree") => *item = LogicalType::NamedText("Ltree"),
-        Some("tsvector") => *item = LogicalType::NamedText("Tsvector"),
+    let element = match DataType::parse(Dialect::Postgres, source_type) {
+        DataType::Array(element) => *element,
+        scalar => scalar,
+    };
+    match element {
+        DataType::LabelPath => *item = LogicalType::NamedText("Ltree"),
+        DataType::SearchVector => *item = LogicalType::NamedText("Tsvector"),
         _ if matches!(item, LogicalType::NamedText(_)) => *item = LogicalType::Text,
         _ => {}
     }

@@ -79,7 +79,7 @@ fn quoted(element: String) -> String {
 
 #[cfg(test)]
 mod tests {
-    use highwater_cdc::rules::events::SimpleType;
+    use highwater_cdc::rules::events::JsonForm;
     use highwater_cdc::schema::described_types::DescribedType;
     use highwater_connector::{Column, TableDescription};
 
@@ -108,7 +108,8 @@ mod tests {
             };
             let table = TableDescription { columns: vec![column], ..TableDescription::default() };
             let mut json = String::new();
-            SimpleType::of(&DescribedType::of(&table, &table.columns[0]))
+            let column = &table.columns[0];
+            JsonForm::of(&DescribedType::of(&table, column), column)
                 .write(&Value::from(text).to_string(), &mut json);
 
             let row = compared_row(&fields_of(&table), &format!(r#"{{"c":{json}}}"#));

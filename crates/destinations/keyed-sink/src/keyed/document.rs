@@ -1,17 +1,16 @@
 //! The types of a table's fields, and the reading and rebuilding of stored documents. No I/O.
 //!
-//! A *document* is a row as a JSON object, with one *field* for each column that the sink receives. A column
-//! has a `LogicalType`, which is its meaning in the source, and a `SimpleType`, which is the conversion that
-//! `format: simple` applies to the trail's value. Together they decide the `FieldType` that a store sees.
+//! A *document* is a row as a JSON object, with one *field* for each column that the sink receives. Its values
+//! are those of `format: simple`.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
 
-use highwater_cdc::rules::events::SimpleType;
+use highwater_cdc::rules::events::JsonForm;
 use highwater_cdc::schema::described_types::{DescribedType, DescribedTypes};
-use highwater_cdc::schema::{LogicalType, is_excluded};
+use highwater_cdc::schema::is_excluded;
 use highwater_connector::text::row_data;
-use highwater_connector::{Column, Dialect, JsonScanner, TableDescription};
+use highwater_connector::{Column, JsonScanner, TableDescription};
 use serde_json::value::RawValue;
 use serde_json::{Number, Value};
 
@@ -33,17 +32,7 @@ pub fn fields_of(description: &TableDescription) -> Vec<Field> {
 }
 
 fn field_of(described: &DescribedType, column: Column) -> Field {
-    let simple = SimpleType::of(described);
-    let kind = match &simple {
-        SimpleType::Array(element) => type_of_logical(element),
-        SimpleType::Number => type_of_logical(&described.logical),
-        SimpleType::Json => FieldType::Json,
-        SimpleType::Timestamp => FieldType::Timestamp,
-        SimpleType::Binary => FieldType::Binary,
-        SimpleType::Text | SimpleType::ZonedTime => type_of_unconverted(described, &column),
-    };
-    let is_array = matches!(simple, SimpleType::Array(_));
-    let is_reversible = is_reversible(described, &simple);
+    let JsonForm { kind, is_array, is_reversible, .. } = JsonForm::of(described, &column);
     Field {
         name: column.name,
         kind,
@@ -51,54 +40,6 @@ fn field_of(described: &DescribedType, column: Column) -> Field {
         is_key: column.key,
         members: Vec::new(),
         is_reversible,
-    }
-}
-
-/// Returns true if `verify` can recover the source's text from a stored value.
-///
-/// It cannot for an array of JSON values, or for an offset other than UTC, of which the sources have
-/// several spellings. PostgreSQL and MySQL send their timestamps in UTC.
-fn is_reversible(described: &DescribedType, simple: &SimpleType) -> bool {
-    match simple {
-        SimpleType::ZonedTime | SimpleType::Array(LogicalType::ZonedTime | LogicalType::Json) => {
-            false
-        }
-        SimpleType::Timestamp
-            if matches!(described.logical, LogicalType::ZonedTimestamp { .. }) =>
-        {
-            matches!(described.dialect, Dialect::Postgres | Dialect::MySql)
-        }
-        _ => true,
-    }
-}
-
-const fn type_of_logical(logical: &LogicalType) -> FieldType {
-    use LogicalType as T;
-
-    match logical {
-        T::Boolean => FieldType::Boolean,
-        T::Int8 | T::Int16 | T::Int32 | T::Int64 | T::Year => FieldType::Integer,
-        T::Float32 | T::Float64 => FieldType::Float,
-        T::Decimal { .. } | T::VariableDecimal => FieldType::Decimal,
-        T::Uuid => FieldType::Uuid,
-        T::Date => FieldType::Date,
-        T::Timestamp { .. } | T::ZonedTimestamp { .. } => FieldType::Timestamp,
-        T::Json => FieldType::Json,
-        _ => FieldType::Text,
-    }
-}
-
-/// Returns the type of a value that keeps the trail's string or boolean.
-fn type_of_unconverted(described: &DescribedType, column: &Column) -> FieldType {
-    match &described.logical {
-        // The value stays as the trail has it, so only the trail's own booleans are JSON booleans.
-        _ if column.json_type == "boolean" => FieldType::Boolean,
-        _ if described.is_wide_integer() => FieldType::BigInteger,
-        LogicalType::Int64 => FieldType::BigInteger,
-        LogicalType::PreciseInteger { .. } => FieldType::Decimal,
-        LogicalType::Binary => FieldType::Binary,
-        LogicalType::Boolean => FieldType::Text,
-        other => type_of_logical(other),
     }
 }
 

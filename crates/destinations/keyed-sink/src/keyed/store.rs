@@ -11,41 +11,13 @@
 //! A *layer* is a store that keeps the rows itself, and writes joined documents to another store.
 
 use async_trait::async_trait;
+pub use highwater_cdc::rules::events::FieldType;
 use highwater_sink_task::ErrorCodes;
 use serde::{Deserialize, Serialize};
 
 use super::IdFormat;
 use super::layer::{Claimant, Layer};
 use crate::Result;
-
-/// The JSON form of a field's values. Any value can be null. A value that the form cannot express,
-/// such as the timestamp `infinity` or the number `NaN`, is a string with the source's text.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum FieldType {
-    /// `true` or `false`.
-    Boolean,
-    /// A whole number of at most 53 bits.
-    Integer,
-    /// A string with a whole number of 64 bits, which may be unsigned.
-    BigInteger,
-    /// A floating-point number.
-    Float,
-    /// A string with a decimal number of any length.
-    Decimal,
-    /// A string with a UUID.
-    Uuid,
-    /// A string such as `2024-02-29`.
-    Date,
-    /// A string in RFC 3339 form, with or without an offset.
-    Timestamp,
-    /// A string in base64.
-    Binary,
-    /// Any JSON value.
-    Json,
-    /// Any other string.
-    Text,
-}
 
 /// A member of a table's documents.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 pub use self::table::SimpleTable;
 use self::table::{Cells, ChangeRows, SimpleColumn};
-pub use self::value::SimpleType;
+pub use self::value::{FieldType, JsonForm};
 use super::FilterTransition;
 use crate::apply::row_id;
 use crate::decode::{ChangeEvent, Operation, key_columns};

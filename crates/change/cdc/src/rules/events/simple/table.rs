@@ -13,7 +13,7 @@ use highwater_connector::{ColumnStates, TableDescription, name_parts};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::value::SimpleType;
+use super::value::JsonForm;
 use crate::decode::{ChangeEvent, Image, key_columns};
 use crate::rules::{Aliases, Mask, Masks};
 use crate::schema::described_types::DescribedTypes;
@@ -34,7 +34,7 @@ pub(super) struct SimpleColumn {
     /// Whether an event names the column in `omitted` if its row lacks the value. False if the
     /// source may leave the column out on purpose.
     pub(super) is_expected: bool,
-    kind: SimpleType,
+    form: JsonForm,
     mask: Option<Mask>,
 }
 
@@ -43,7 +43,7 @@ impl SimpleColumn {
     pub(super) fn write_value(&self, json: &str, out: &mut String) {
         match &self.mask {
             Some(mask) => out.push_str(&mask.apply(json).to_string()),
-            None => self.kind.write(json, out),
+            None => self.form.write(json, out),
         }
     }
 
@@ -100,7 +100,7 @@ impl SimpleTable {
             quoted: Value::from(column.name.as_str()).to_string(),
             is_key: column.key,
             is_expected: !may_be_left_out(identity, column),
-            kind: SimpleType::of(&types.column(column)),
+            form: JsonForm::of(&types.column(column), column),
             mask: None,
         });
         Self { columns: columns.collect(), is_described: true, ..Self::undescribed(Some(name)) }
@@ -115,8 +115,7 @@ impl SimpleTable {
             is_key: key.as_ref().is_some_and(|key| key.value(&name).is_some()),
             name: String::from(&*name),
             is_expected: true,
-            // This conversion copies any JSON unchanged.
-            kind: SimpleType::Number,
+            form: JsonForm::UNCHANGED,
             mask: None,
         });
         Self {

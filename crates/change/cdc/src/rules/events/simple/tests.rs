@@ -100,6 +100,7 @@ fn the_type_of_a_column_decides_the_json_of_its_values() {
         (Postgres, "jsonb", r#""****""#, r#""****""#),
         (Postgres, "integer[]", r#""{1,NULL}""#, "[1,null]"),
         (Postgres, "bigint[]", r#""{1,2}""#, r#"["1","2"]"#),
+        (Postgres, "box[]", r#""{(1,1),(0,0)}""#, r#""{(1,1),(0,0)}""#),
         (Postgres, "bytea", r#""\\x00ff""#, r#""AP8=""#),
         (Postgres, "date", r#""2024-02-29""#, r#""2024-02-29""#),
         (
@@ -125,9 +126,54 @@ fn the_type_of_a_column_decides_the_json_of_its_values() {
     ] {
         let table = described_in(dialect, &[("v", declared)]);
         let mut written = String::new();
-        SimpleType::of(&DescribedTypes::of(&table).column(&table.columns[0]))
-            .write(trail, &mut written);
+        let column = &table.columns[0];
+        JsonForm::of(&DescribedTypes::of(&table).column(column), column).write(trail, &mut written);
         assert_eq!(written, expected, "{declared}");
+    }
+}
+
+/// The notes of descriptions and the states of sinks store these names.
+#[test]
+fn a_type_keeps_its_stored_names() {
+    use Dialect::{MySql, Oracle, Postgres, SqlServer};
+
+    for (dialect, declared, noted, field, is_reversible) in [
+        (Postgres, "oid", json!("int64"), "integer", true),
+        (Postgres, "bigint", json!("int64"), "big_integer", true),
+        (Postgres, "real", json!("float32"), "float", true),
+        (Postgres, "numeric", json!("variable_decimal"), "decimal", true),
+        (Postgres, "money", json!("money"), "text", true),
+        (Postgres, "date", json!("date"), "date", true),
+        (Postgres, "time with time zone", json!("zoned_time"), "text", false),
+        (Postgres, "jsonb", json!("json"), "json", true),
+        (Postgres, "public.vector(3)", json!("other"), "text", true),
+        (Postgres, "boolean[]", json!("other"), "boolean", true),
+        (Postgres, "bigint[]", json!("other"), "text", true),
+        (Postgres, "bytea[]", json!("other"), "text", true),
+        (Postgres, "money[]", json!("other"), "decimal", true),
+        (Postgres, "jsonb[]", json!("other"), "json", false),
+        (MySql, "year", json!("int16"), "integer", true),
+        (MySql, "uuid", json!("uuid"), "uuid", true),
+        (MySql, "enum('a')", json!({"enum": []}), "text", true),
+        (MySql, "point", json!({"spatial": {"is_point": true}}), "text", true),
+        (
+            SqlServer,
+            "datetimeoffset",
+            json!({"zoned_timestamp": {"precision": 7}}),
+            "timestamp",
+            false,
+        ),
+        (Oracle, "BLOB", json!("binary"), "binary", true),
+    ] {
+        let table = described_in(dialect, &[("v", declared)]);
+        let column = &table.columns[0];
+        let described = DescribedTypes::of(&table).column(column);
+        let form = JsonForm::of(&described, column);
+
+        assert_eq!(json!(described.logical), noted, "{declared}");
+        assert_eq!(json!(form.kind), field, "{declared}");
+        assert_eq!(form.is_array, declared.ends_with("[]"), "{declared}");
+        assert_eq!(form.is_reversible, is_reversible, "{declared}");
     }
 }
 

@@ -23,8 +23,8 @@ use self::template::HashTemplate;
 use super::rows::text_of;
 use crate::apply::decode_binary;
 use crate::rules::times::{clock, is_in_calendar, timestamp};
-use crate::schema::LogicalType;
 use crate::schema::described_types::DescribedType;
+use crate::types::{DataType, TextKind};
 
 /// Every column with enough room gets the same 128 bits, so that columns of different lengths join.
 const HASH_BYTES: usize = 16;
@@ -84,27 +84,27 @@ impl MaskReplacement {
         described: &DescribedType,
         key: Option<&hmac::Key>,
     ) -> Result<Self, String> {
-        use LogicalType::{Binary, Json, Text, Uuid};
+        use DataType::{Binary, Json, Text, Uuid};
         const SET_KEY: &str = "set mask_key";
 
-        match (spec, &described.logical) {
+        match (spec, &described.kind) {
             (MaskSpec::Null, _) => Ok(Self::Fixed("null".to_owned())),
             (MaskSpec::Constant(text), _) => {
                 let json = constant_json(text, column, described);
                 Ok(Self::Fixed(json.ok_or("write a constant that the type can hold")?))
             }
-            (MaskSpec::Hash, Text | Binary | Uuid) => {
+            (MaskSpec::Hash, Text(..) | Binary { .. } | Uuid) => {
                 Ok(Self::Hash(Box::new(key.ok_or(SET_KEY)?.clone())))
             }
             (MaskSpec::Hash, _) => {
                 Err("use null or a constant: hash needs a text, binary or UUID column".into())
             }
-            (MaskSpec::ShapeHash { keep_first }, Text)
+            (MaskSpec::ShapeHash { keep_first }, Text(..))
                 if described.length.is_some_and(|length| length <= *keep_first) =>
             {
                 Err("lower keep_first, which would keep every value whole".into())
             }
-            (MaskSpec::Template(_) | MaskSpec::ShapeHash { .. }, Text) => {
+            (MaskSpec::Template(_) | MaskSpec::ShapeHash { .. }, Text(..)) => {
                 let hash = key.and_then(|key| TextHash::new(spec, key)).ok_or(SET_KEY)?;
                 if let (TextHash::Template(template, _), Some(limit)) = (&hash, described.length) {
                     template.check_length(limit)?;
@@ -115,7 +115,7 @@ impl MaskReplacement {
                 Err("use null or a constant: this mask needs a text column".into())
             }
             // A masked document can be longer than the original.
-            (MaskSpec::Fields(fields), Json | Text) if described.length.is_none() => {
+            (MaskSpec::Fields(fields), Json | Text(..)) if described.length.is_none() => {
                 Ok(Self::Document(DocumentMask::new(fields, key).ok_or(SET_KEY)?))
             }
             (MaskSpec::Fields(_), _) => {
@@ -159,7 +159,7 @@ impl ColumnMask {
         match &self.replacement {
             MaskReplacement::Fixed(_) | MaskReplacement::Document(_) => false,
             MaskReplacement::Hash(_) => {
-                let is_text = self.described.logical == LogicalType::Text;
+                let is_text = matches!(self.described.kind, DataType::Text(..));
                 let needed = if is_text { HASH_DIGITS } else { HASH_BYTES };
                 self.described.length.is_none_or(|length| length >= needed)
             }
@@ -181,7 +181,7 @@ impl ColumnMask {
         let value = value?;
         // A comparison reads Oracle's bytes in hexadecimal, whereas records have them in base64.
         if self.described.dialect == Dialect::Oracle
-            && self.described.logical == LogicalType::Binary
+            && matches!(self.described.kind, DataType::Binary { .. })
             && let Some(bytes) = decode_binary(None, value)
         {
             let masked = STANDARD.decode(self.apply(Some(&STANDARD.encode(bytes)))?).ok()?;
@@ -214,20 +214,23 @@ impl ColumnMask {
     }
 
     fn unpadded<'a>(&self, value: &'a str) -> &'a str {
-        if self.described.is_fixed_text() { value.trim_end_matches(' ') } else { value }
+        match self.described.kind {
+            DataType::Text(TextKind::Fixed, _) => value.trim_end_matches(' '),
+            _ => value,
+        }
     }
 
     fn hash(&self, key: &hmac::Key, value: &str) -> String {
-        let DescribedType { dialect, logical, length, .. } = &self.described;
+        let DescribedType { dialect, kind, length, .. } = &self.described;
         let max_length = length.unwrap_or(usize::MAX);
 
-        match logical {
-            LogicalType::Uuid => {
+        match kind {
+            DataType::Uuid => {
                 // Set the bits of a random UUID, because MariaDB rejects some combinations of version and variant.
                 let bytes = digest(key, value.to_ascii_lowercase().as_bytes());
                 uuid::Builder::from_random_bytes(bytes).into_uuid().to_string()
             }
-            LogicalType::Binary => {
+            DataType::Binary { .. } => {
                 let bytes = decode_binary(Some(*dialect), value);
                 let hash = digest(key, bytes.as_deref().unwrap_or(value.as_bytes()));
                 binary_text(hash[..max_length.min(HASH_BYTES)].to_vec(), &self.described)
@@ -282,29 +285,30 @@ fn constant_json(text: &str, column: &Column, described: &DescribedType) -> Opti
 
 /// Returns a constant as the source would print it, or `None` if the type cannot hold it.
 fn constant_text(text: &str, described: &DescribedType) -> Option<String> {
-    use LogicalType as T;
+    use DataType as T;
 
     let fits = |length: usize| described.length.is_none_or(|limit| length <= limit);
 
     let checked = |is_valid: bool| is_valid.then(|| text.to_owned());
-    match &described.logical {
+    match described.kind {
         _ if text.contains('\0') => None,
-        T::Text => checked(fits(text.chars().count())).map(|text| padded_text(text, described)),
-        T::Binary => {
+        T::Text(..) => checked(fits(text.chars().count())).map(|text| padded_text(text, described)),
+        T::Binary { .. } => {
             let bytes = decode_binary(None, text).unwrap_or_else(|| text.into());
             fits(bytes.len()).then(|| binary_text(bytes, described))
         }
         T::Boolean => checked(text.parse::<bool>().is_ok()),
-        T::Int8 => Some(text.parse::<i8>().ok()?.to_string()),
-        T::Int16 => Some(text.parse::<i16>().ok()?.to_string()),
-        T::Int32 => Some(text.parse::<i32>().ok()?.to_string()),
-        T::Int64 => Some(text.parse::<i64>().ok()?.to_string()),
-        T::Float32 | T::Float64 | T::VariableDecimal => checked(is_decimal(text)),
-        T::Decimal { precision, scale } => pad_to_scale(text, *precision, *scale),
+        T::Integer(..=8) => Some(text.parse::<i8>().ok()?.to_string()),
+        T::Integer(9..=16) | T::Year => Some(text.parse::<i16>().ok()?.to_string()),
+        T::Integer(17..=32) => Some(text.parse::<i32>().ok()?.to_string()),
+        T::Integer(_) => Some(text.parse::<i64>().ok()?.to_string()),
+        T::Float32 | T::Float64 | T::Decimal(None) => checked(is_decimal(text)),
+        T::Decimal(Some((precision, scale))) => pad_to_scale(text, precision, scale),
+        T::WideInteger => pad_to_scale(text, u64::MAX.ilog10() + 1, 0),
         T::Date => checked(text.len() == "2000-01-01".len() && is_in_calendar(text)),
-        T::Time { .. } | T::SignedTime { .. } => checked(clock(text).is_some()),
-        T::Timestamp { .. } => whole_seconds(text),
-        T::ZonedTimestamp { .. } => Some(whole_seconds(text.trim_end_matches("+00"))? + "+00"),
+        T::Time(_) | T::SignedTime(_) => checked(clock(text).is_some()),
+        T::Timestamp(_) => whole_seconds(text),
+        T::ZonedTimestamp(_) => Some(whole_seconds(text.trim_end_matches("+00"))? + "+00"),
         T::Uuid => Some(Uuid::try_parse(text).ok()?.to_string()),
         T::Json => checked(serde_json::from_str::<serde_json::Value>(text).is_ok()),
         // Only the destination can check the other types.
@@ -317,10 +321,10 @@ fn is_decimal(text: &str) -> bool {
 }
 
 /// Pads a decimal's fraction with zeros to `scale` digits. Returns `None` if the number does not fit the type.
-fn pad_to_scale(text: &str, precision: i32, scale: i32) -> Option<String> {
+fn pad_to_scale(text: &str, precision: u32, scale: u32) -> Option<String> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
-    let max_whole_digits = usize::try_from(precision - scale).ok()?;
-    let zeros = usize::try_from(scale).ok()?.checked_sub(fraction.len())?;
+    let max_whole_digits = precision.checked_sub(scale)? as usize;
+    let zeros = (scale as usize).checked_sub(fraction.len())?;
     let point = if scale == 0 { "" } else { "." };
 
     if is_decimal(text) && whole.trim_start_matches(['-', '0']).len() <= max_whole_digits {

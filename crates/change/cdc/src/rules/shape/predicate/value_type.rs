@@ -18,8 +18,8 @@ use highwater_connector::{Column, Dialect};
 use crate::rules::SourceColumn;
 use crate::rules::comparison::{ComparisonKind, DatabaseFamily};
 use crate::rules::shape::parser::{CastType, CompareOperator, JsonResult, LikePattern, SqlLiteral};
-use crate::schema::LogicalType;
 use crate::schema::described_types::DescribedType;
+use crate::types::{DataType, element_name};
 
 /// The length to which SQL Server truncates a string in a cast to `varchar`.
 const DEFAULT_CAST_LENGTH: usize = 30;
@@ -103,7 +103,7 @@ impl ValueType {
 
     /// Returns the type of an array's elements.
     pub(super) fn element(self) -> Result<Self, String> {
-        let name = self.described.base.strip_suffix("[]").map(str::to_owned);
+        let name = element_name(&self.described.base).map(str::to_owned);
         let name = name.ok_or("use this operator only on an array of PostgreSQL")?;
 
         let element = self.retyped(&name);
@@ -162,7 +162,7 @@ impl ValueType {
         let (SqlLiteral::Text(text) | SqlLiteral::Number(text)) = literal else { return false };
         // Other databases give a decimal or a time no fraction, unless the cast states one.
         let keeps_fraction = self.is_postgres() || !text.contains('.');
-        let has_zone = matches!(self.described.logical, LogicalType::ZonedTimestamp { .. });
+        let has_zone = matches!(self.described.kind, DataType::ZonedTimestamp(_));
         match (cast, self.kind()) {
             (CastType::Text, K::Text | K::CaselessText) => {
                 self.is_postgres() || text.chars().count() <= DEFAULT_CAST_LENGTH
