@@ -1,22 +1,26 @@
-//! The HTTP client that signs and sends the sink's requests.
+//! The webhook's transport: an HTTP client that signs a request and sends it once.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use async_trait::async_trait;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use bytes::Bytes;
-use highwater_connector::{Attempt, AttemptContent, AttemptedRow, Problem};
+use highwater_connector::{ConnectorError, Problem, SinkContext};
+use highwater_event_sink::{
+    Cause, Failure, Limits, Outcome, Purpose, Request, Response, RetryPolicy, Transport,
+    invalid_setting,
+};
 use highwater_net::http::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
-use highwater_net::http::{HttpError, StatusCode, client_builder};
-use jiff::Timestamp;
+use highwater_net::http::{HttpError, client_builder};
 use percent_encoding::percent_decode_str;
+use reqwest::{Method, Url};
 use tokio::time::timeout;
 
-use crate::encode::attempted_row;
-use crate::error::status_text;
-use crate::message::{Message, Route, hashed_id};
-use crate::response::{ResponseOutcome, retry_after};
+use crate::error::{self, status_text};
+use crate::response::retry_after;
+use crate::rotation::RotatingSigner;
+use crate::routes::OPERATION_HEADER;
 use crate::settings::{Settings, URL};
 use crate::signature::Signer;
 
@@ -31,81 +35,19 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(1);
 /// after 5 s, and a request sent at that moment would fail.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// The number of a batch's rows that the list of attempts names.
-const NAMED_ROWS: usize = 10;
-
-/// A request's idempotency key and body, which stay the same when the request is retried.
-#[derive(Clone)]
-pub(crate) struct Request {
-    pub(crate) id: String,
-    pub(crate) body: Bytes,
-    pub(crate) records: usize,
-    /// The rows of the first records.
-    pub(crate) rows: Vec<AttemptedRow>,
-    pub(crate) route: Route,
-}
-
-impl Request {
-    pub(crate) fn new(messages: &[Arc<Message>], is_batched: bool) -> Self {
-        let named = messages.iter().take(NAMED_ROWS);
-        let rows = named.filter_map(|message| row_of(message)).collect();
-
-        // A single message is sent as it is. A batch is a JSON array.
-        if let ([message], false) = (messages, is_batched) {
-            let Message { id, json, route, .. } = &**message;
-            return Self {
-                id: id.clone(),
-                body: json.clone(),
-                records: 1,
-                rows,
-                route: route.clone(),
-            };
-        }
-        let items: Vec<&[u8]> = messages.iter().map(|message| &*message.json).collect();
-        Self {
-            id: hashed_id("batch", messages.iter().map(|message| message.id.as_bytes())),
-            body: [b"[", items.join(&b',').as_slice(), b"]"].concat().into(),
-            records: messages.len(),
-            rows,
-            // The queue puts only messages with the same route into a batch.
-            route: messages.first().map(|first| first.route.clone()).unwrap_or_default(),
-        }
-    }
-
-    /// Returns the request's content for the list of attempts.
-    pub(crate) fn content(&self) -> AttemptContent {
-        AttemptContent { rows: self.rows.clone(), body: self.body.clone(), repeater: None }
-    }
-}
-
-fn row_of(message: &Message) -> Option<AttemptedRow> {
-    let mut row = attempted_row(&message.record, message.masked_key.as_deref())?;
-    // The record of a key change is an update, although its first request deletes the old key.
-    if message.route.is_delete {
-        row.operation = "delete";
-    }
-    Some(row)
-}
-
-/// The result of one request.
-pub(crate) struct Response {
-    pub(crate) outcome: ResponseOutcome,
-    /// `None` if no response arrived.
-    pub(crate) status: Option<StatusCode>,
-    pub(crate) retry_after: Option<Duration>,
-    /// The entry for the list of attempts. It has the response's body, which must not reach an error or the log.
-    pub(crate) attempt: Attempt,
-}
+/// The longest wait for the response to an operator's request, because the REST request waits too.
+const MAX_MANUAL_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) struct Client {
     http: reqwest::Client,
-    pub(crate) settings: Arc<Settings>,
+    settings: Settings,
+    signer: RotatingSigner,
     /// The credentials that a response could echo, longest first.
     secrets: Vec<String>,
 }
 
 impl Client {
-    pub(crate) fn new(settings: Settings) -> Result<Self, Problem> {
+    pub(crate) fn new(settings: Settings) -> Result<Arc<Self>, ConnectorError> {
         let json = [(CONTENT_TYPE, HeaderValue::from_static("application/json"))];
         let http = client_builder(settings.tls.clone())
             .user_agent(concat!("highwater/", env!("CARGO_PKG_VERSION")))
@@ -113,68 +55,57 @@ impl Client {
             .default_headers(settings.headers.clone())
             .pool_idle_timeout(IDLE_TIMEOUT)
             .build()
-            .map_err(|error| Problem::new(URL, format!("cannot be used: {}", cause(error))))?;
-        Ok(Self { http, secrets: secrets(&settings), settings: Arc::new(settings) })
+            .map_err(|error| Problem::new(URL, format!("cannot be used: {}", cause(error))))
+            .map_err(invalid_setting)?;
+        let secrets = secrets(&settings.routes.url, &settings.headers);
+        let signer = RotatingSigner::new(settings.signer.clone());
+        Ok(Arc::new(Self { http, settings, signer, secrets }))
     }
 
-    /// Sends the request once, without retrying.
-    pub(crate) async fn send(&self, request: &Request, signer: &Signer) -> Response {
-        self.send_within(request, signer, self.settings.timeout).await
-    }
-
-    /// Like [`Self::send`], with another `limit` on the wait for the response.
-    pub(crate) async fn send_within(
-        &self,
-        request: &Request,
-        signer: &Signer,
-        limit: Duration,
-    ) -> Response {
-        let at = Timestamp::now();
+    async fn send_signed(&self, request: &Request, signer: &Signer) -> Response {
+        let Settings { routes, statuses, .. } = &self.settings;
+        let method = routes.method(&request.route);
         let began = Instant::now();
-        let sent = self.exchange(request, signer, limit).await;
-        let mut attempt = Attempt {
-            at: format!("{at:.3}"),
-            id: request.id.clone(),
-            method: request.route.method(&self.settings).to_string(),
-            records: request.records,
-            status: sent.as_ref().ok().map(|response| response.status().as_u16()),
-            error: sent.as_ref().err().cloned(),
-            duration_ms: began.elapsed().as_millis().try_into().unwrap_or(u32::MAX),
-            response: String::new(),
+        let response = match self.exchange(method.clone(), request, signer).await {
+            Ok(response) => response,
+            Err(why) => {
+                let failed = Response::failed(Outcome::Retry(Cause::NoAnswer), why);
+                return Response { method: method.to_string(), ..failed };
+            }
         };
-        let Ok(response) = sent else {
-            return Response {
-                outcome: ResponseOutcome::Retry,
-                status: None,
-                retry_after: None,
-                attempt,
-            };
-        };
+        let latency = began.elapsed();
 
         let status = response.status();
-        let retry_after = retry_after(response.headers(), SystemTime::now());
         let outcome = match status.as_u16() {
             // A repeated delete finds its row gone.
-            404 | 410 if attempt.method == "DELETE" && self.settings.has_key_in_delete_path() => {
-                ResponseOutcome::Delivered
+            404 | 410 if method == Method::DELETE && routes.has_key_in_delete_path() => {
+                Outcome::Accepted
             }
-            status => self.settings.statuses.outcome_of(status),
+            status => statuses.outcome_of(status),
         };
-        attempt.error = (outcome != ResponseOutcome::Delivered).then(|| status_text(status));
-        attempt.response = self.body_text(response).await;
-        Response { outcome, status: Some(status), retry_after, attempt }
+        Response {
+            outcome,
+            retry_after: retry_after(response.headers(), SystemTime::now()).unwrap_or_default(),
+            error: status_text(status),
+            method: method.to_string(),
+            status: Some(status.as_u16()),
+            text: self.body_text(response).await,
+            latency: Some(latency),
+        }
     }
 
     async fn exchange(
         &self,
-        Request { id, body, route, .. }: &Request,
+        method: Method,
+        Request { id, body, route, purpose, .. }: &Request,
         signer: &Signer,
-        limit: Duration,
     ) -> Result<reqwest::Response, String> {
         let timestamp = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
-        let method = route.method(&self.settings);
-        let url = route.url.as_ref().unwrap_or(&self.settings.url);
-        let mut request = self.http.request(method, url.clone()).body(body.clone());
+        let mut request = match &route.address.target {
+            Some(url) => self.http.request(method, url),
+            None => self.http.request(method, self.settings.routes.url.clone()),
+        };
+        request = request.body(body.clone());
         // As text, a header's value would be limited to ASCII.
         request = request.header("webhook-id", id.as_bytes());
         request = request.header("idempotency-key", id.as_bytes());
@@ -182,8 +113,19 @@ impl Client {
         if let Some(signature) = signer.sign(id, timestamp, body) {
             request = request.header("webhook-signature", signature);
         }
-        for (name, value) in &route.headers {
+        for (name, value) in &route.address.attributes {
             request = request.header(*name, value.as_bytes());
+        }
+        request = match purpose {
+            Purpose::Delivery => request,
+            Purpose::Replay => request.header("highwater-replay", "true"),
+            Purpose::Sample => request.header("highwater-sample", "true"),
+            Purpose::Test => request.header(OPERATION_HEADER, "test"),
+        };
+
+        let mut limit = self.settings.timeout;
+        if *purpose != Purpose::Delivery {
+            limit = limit.min(MAX_MANUAL_TIMEOUT);
         }
         let timed_out = |_| format!("no response within {} ms", limit.as_millis());
         timeout(limit, request.send()).await.map_err(timed_out)?.map_err(cause)
@@ -205,8 +147,43 @@ impl Client {
     }
 }
 
+#[async_trait]
+impl Transport for Client {
+    fn receiver(&self) -> &str {
+        &self.settings.routes.origin
+    }
+
+    fn limits(&self) -> Limits {
+        self.settings.limits
+    }
+
+    fn retry_policy(&self) -> RetryPolicy {
+        self.settings.retry_policy.clone()
+    }
+
+    async fn send(&self, request: &Request, context: Option<&dyn SinkContext>) -> Response {
+        let Some(context) = context else {
+            return self.send_signed(request, &self.settings.signer).await;
+        };
+
+        let signer = self.signer.current(context).await;
+        let mut response = self.send_signed(request, &signer).await;
+        // Many receivers answer a wrong signature with 400, for which a good record would be skipped.
+        if matches!(response.outcome, Outcome::Rejected(_) | Outcome::Refused(_))
+            && self.signer.has_replaced(context, &signer).await
+        {
+            response.outcome = Outcome::Retry(Cause::StaleSecret);
+        }
+        response
+    }
+
+    fn error(&self, failure: Failure, what: String) -> ConnectorError {
+        error::of_failure(failure, what)
+    }
+}
+
 /// Returns each word of the extra headers, and the URL's login as it is sent.
-fn secrets(Settings { url, headers, .. }: &Settings) -> Vec<String> {
+fn secrets(url: &Url, headers: &HeaderMap) -> Vec<String> {
     let decoded = |text| percent_decode_str(text).decode_utf8_lossy().into_owned();
     let mut secrets = Vec::new();
     if let Some(password) = url.password().map(decoded) {

@@ -105,13 +105,43 @@ fn has_key(template: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use highwater_connector::{SinkConnector as _, SinkRecord};
+    use std::sync::Arc;
+
+    use async_trait::async_trait;
+    use highwater_connector::{
+        ConnectorError, LogRecord, Receipt, SinkConnector as _, SinkContext, SinkFailure,
+        SinkRecord, TopicPartition,
+    };
     use serde_json::json;
 
     use super::*;
     use crate::HttpSink;
-    use crate::encode::tests::change_record;
-    use crate::encode::{EncodeError, Encoder};
+
+    /// A worker that tolerates no bad record.
+    struct Worker;
+
+    #[async_trait]
+    impl SinkContext for Worker {
+        fn rewind(&self, _: &TopicPartition, _: i64) {}
+
+        fn request_commit(&self) {}
+
+        async fn report(
+            &self,
+            _: &SinkRecord,
+            error: ConnectorError,
+        ) -> Result<(), ConnectorError> {
+            Err(error)
+        }
+
+        fn keeps_dead_letters(&self) -> bool {
+            false
+        }
+
+        async fn publish(&self, _: &[Receipt]) -> Result<(), ConnectorError> {
+            Ok(())
+        }
+    }
 
     /// Returns true if a webhook with these further settings stops at a change of the key `(a, b)`.
     async fn stops(settings: &[(&str, &str)], mut envelope: serde_json::Value) -> bool {
@@ -120,18 +150,28 @@ mod tests {
             base.iter().chain(settings).map(|(key, it)| ((*key).to_owned(), (*it).to_owned()));
         let sink = HttpSink::new(AllowedUrls::parse(["https://a.example"]).unwrap());
         let config = sink.config().parse(&values.collect(), &[]).unwrap();
-        let mut encoder = Encoder::new(sink.settings(&config).unwrap().into()).unwrap();
+        let mut task = sink.task(&config).unwrap();
+        task.start(Arc::new(Worker)).await.unwrap();
+        // A paused task encodes records, but sends nothing.
+        task.set_paused(true);
 
         envelope["before"] = json!({"a": 1, "b": 2});
-        let mut record = change_record(envelope);
-        record.key = Some(r#"{"a":1,"b":3}"#.into());
-        let record = SinkRecord::raw(record);
-        assert!(encoder.reads_raw(&record.original));
-        match encoder.encode(&record, "", None).await {
-            Ok(_) => false,
-            Err(EncodeError::Stop(_)) => true,
-            Err(_) => panic!("the record is bad"),
-        }
+        envelope["source"] = json!({"schema": "s", "table": "t"});
+        let hw = r#"{"v":1,"g":"07","lane":"pg","pos":"1","i":0,"tv":1}"#;
+        let record = LogRecord {
+            from: TopicPartition::new("shop", 0),
+            offset: 0,
+            timestamp: 0,
+            key: Some(r#"{"a":1,"b":3}"#.into()),
+            value: Some(envelope.to_string().into()),
+            headers: vec![("hw".to_owned(), hw.into())],
+        };
+        assert!(task.reads_raw(&record));
+        task.put(&[SinkRecord::raw(record)]).await.unwrap();
+
+        let Some(SinkFailure::Failed(error)) = task.trouble() else { return false };
+        assert_eq!(error.code, "WEBHOOK_DELETES_COLLECTION");
+        true
     }
 
     #[tokio::test]

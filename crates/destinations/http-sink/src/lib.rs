@@ -1,12 +1,10 @@
 //! A sink that posts records to an HTTP endpoint: at least once, in order per key, with an
 //! idempotency key and a [Standard Webhooks](https://www.standardwebhooks.com) signature.
 //!
-//! `encode` applies rules and masks, `message` turns a record into JSON, and `path` gives its URL.
-//! `deletes` has the URL for deleted rows.
-//! `queue` decides which messages may be sent, `response` what a status means, and `retry` whether a
-//! failure counts. `client` sends one request, and `engine` retries and splits batches. `manual`
-//! sends replays, samples and the test request. `outage` decides what counts as progress while requests fail.
-//! `documents` lends the engine to the crate that builds documents.
+//! `highwater-event-sink` encodes, queues and retries the messages, and this crate is its transport.
+//! `routes` chooses each request's URL, method and headers, with the templates of `path` and the URL for
+//! `deletes`. `client` sends one request with a `signature`, and `response` decides what its status means.
+//! `documents` builds the requests of a webhook that receives whole documents.
 //!
 //! The sink posts only to the URLs that the server's operator allows:
 //!
@@ -27,35 +25,30 @@ mod allowed_urls;
 mod client;
 mod deletes;
 mod documents;
-mod encode;
-mod engine;
 mod error;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
-mod manual;
-mod message;
-mod outage;
 mod path;
-mod queue;
 mod response;
-mod retry;
 mod rotation;
+mod routes;
 mod settings;
 mod signature;
-mod task;
 
 use async_trait::async_trait;
-use highwater_cdc::rules::{events, shape};
 use highwater_connector::{
     Attempt, AttemptContent, Config, ConfigDef, ConnectorError, Problem, Replay, RuleSettings,
     SampleRow, SinkConnector, SinkTask, WorkerOptions,
 };
+use highwater_event_sink::{
+    EventSettings, EventTask, ManualSender, Mode, invalid_setting, send_sample, send_test,
+};
 
 pub use allowed_urls::{ALLOWED_URLS, AllowedUrls};
+use client::Client;
 pub use deletes::{COLLECTION_REMEDY, deletes_collection};
 pub use documents::{DOCUMENT_KEYS, DocumentSender, DocumentSettings, DocumentWrite, UrlCheck};
-use manual::ManualSender;
-use settings::{MASKS, Mode, RULES, Settings, json_list};
+use settings::{MASKS, RULES, Settings, json_list};
 
 /// The webhook plugin.
 pub struct HttpSink {
@@ -66,23 +59,12 @@ pub struct HttpSink {
 impl HttpSink {
     /// Creates a sink that posts only to the allowed URLs.
     pub fn new(allowed: AllowedUrls) -> Self {
-        Self {
-            allowed,
-            definition: ConfigDef::new(
-                [
-                    settings::KEYS,
-                    shape::KEYS,
-                    events::WHEN_KEYS,
-                    events::MESSAGE_KEY_KEYS,
-                    events::outbox::KEYS,
-                ]
-                .concat(),
-            ),
-        }
+        let keys = [settings::KEYS, &EventSettings::keys()].concat();
+        Self { allowed, definition: ConfigDef::new(keys) }
     }
 
     fn settings(&self, config: &Config) -> Result<Settings, ConnectorError> {
-        Settings::read(config, &self.allowed).map_err(error::invalid)
+        Settings::read(config, &self.allowed).map_err(invalid_setting)
     }
 }
 
@@ -123,19 +105,20 @@ impl SinkConnector for HttpSink {
     fn replay(&self, config: &Config) -> Replay {
         let settings = self.settings(config);
         if let Ok(settings) = &settings
-            && settings.mode == Some(Mode::Copy)
+            && settings.events.mode == Some(Mode::Copy)
         {
             // An old change must not overwrite a newer row. Single rows come without snapshot marks.
-            return Replay::Reread { removes_rows: !settings.is_per_row() };
+            return Replay::Reread { removes_rows: !settings.routes.is_per_row() };
         }
-        match settings.and_then(ManualSender::new) {
+        match settings.and_then(|it| ManualSender::new(it.events.clone(), Client::new(it)?)) {
             Ok(sender) => Replay::Resend(Box::new(sender)),
             Err(_) => Replay::Unsupported("its configuration is invalid"),
         }
     }
 
     async fn send_test(&self, config: &Config) -> Result<Option<Attempt>, ConnectorError> {
-        Ok(Some(ManualSender::new(self.settings(config)?)?.send_test().await))
+        let settings = self.settings(config)?;
+        Ok(Some(send_test(settings.events.format, &*Client::new(settings)?).await))
     }
 
     async fn send_sample(
@@ -143,10 +126,12 @@ impl SinkConnector for HttpSink {
         config: &Config,
         sample: &SampleRow,
     ) -> Result<Option<(Attempt, AttemptContent)>, ConnectorError> {
-        manual::send_sample(self.settings(config)?, sample).await.map(Some)
+        let settings = self.settings(config)?;
+        send_sample(settings.events.clone(), Client::new(settings)?, sample).await.map(Some)
     }
 
     fn task(&self, config: &Config) -> Result<Box<dyn SinkTask>, ConnectorError> {
-        Ok(Box::new(task::HttpTask::new(self.settings(config)?)?))
+        let settings = self.settings(config)?;
+        Ok(Box::new(EventTask::new(settings.events.clone(), Client::new(settings)?)?))
     }
 }

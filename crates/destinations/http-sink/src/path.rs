@@ -71,9 +71,8 @@ impl PathTemplate {
     }
 
     /// Returns true if the path has every column of a row's key, and so addresses no other row.
-    pub(crate) fn has_whole_key(&self, key: Option<&Image<'_>>) -> bool {
-        self.uses_key()
-            && key.is_some_and(|key| key.0.iter().all(|(column, _)| self.uses_column(column)))
+    pub(crate) fn has_whole_key(&self, key_columns: &[&str]) -> bool {
+        self.uses_key() && key_columns.iter().all(|column| self.uses_column(column))
     }
 
     /// Appends the path to `base`. The error continues a sentence about the record, and quotes no value.

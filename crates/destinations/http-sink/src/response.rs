@@ -1,26 +1,14 @@
-//! Classifies an HTTP response as delivered, retriable, rejected or fatal, and parses its
+//! Classifies an HTTP response as accepted, retriable, rejected or refused, and parses its
 //! `Retry-After` header.
 
 use std::ops::RangeInclusive;
 use std::time::{Duration, SystemTime};
 
+use highwater_event_sink::{Cause, Outcome};
 use highwater_net::http::header::{DATE, HeaderMap, RETRY_AFTER};
 
 /// The longest wait that a `Retry-After` header can cause. A longer value is reduced to this one.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
-
-/// The outcome of a request, as determined by the HTTP status of its response.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum ResponseOutcome {
-    Delivered,
-    /// The same request may succeed later.
-    Retry,
-    /// The receiver does not accept a record in the request.
-    Rejected,
-    /// The status indicates a problem that affects every request, such as wrong credentials, so the
-    /// task stops.
-    Refused,
-}
 
 /// A set of HTTP statuses.
 pub(crate) struct Statuses(Vec<RangeInclusive<u16>>);
@@ -51,12 +39,21 @@ pub(crate) struct StatusRules {
 }
 
 impl StatusRules {
-    pub(crate) fn outcome_of(&self, status: u16) -> ResponseOutcome {
-        match status {
-            200..=299 => ResponseOutcome::Delivered,
-            _ if self.rejected.contains(status) => ResponseOutcome::Rejected,
-            _ if self.retried.contains(status) => ResponseOutcome::Retry,
-            _ => ResponseOutcome::Refused,
+    pub(crate) fn outcome_of(&self, status: u16) -> Outcome {
+        let cause = match status {
+            200..=299 => return Outcome::Accepted,
+            401 => Cause::Login,
+            404 => Cause::MissingTarget,
+            429 => Cause::Throttled,
+            502..=504 => Cause::Unavailable,
+            _ => Cause::Other(status),
+        };
+        if self.rejected.contains(status) {
+            Outcome::Rejected(cause)
+        } else if self.retried.contains(status) {
+            Outcome::Retry(cause)
+        } else {
+            Outcome::Refused(cause)
         }
     }
 }
@@ -81,6 +78,26 @@ pub(crate) fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Durati
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_lists_decide_the_outcome_and_the_status_its_cause() {
+        let rules = StatusRules {
+            retried: Statuses::parse(&["429", "500-599"]).unwrap(),
+            rejected: Statuses::parse(&["501"]).unwrap(),
+        };
+        for (status, expected) in [
+            (204, Outcome::Accepted),
+            (401, Outcome::Refused(Cause::Login)),
+            (403, Outcome::Refused(Cause::Other(403))),
+            (404, Outcome::Refused(Cause::MissingTarget)),
+            (429, Outcome::Retry(Cause::Throttled)),
+            (500, Outcome::Retry(Cause::Other(500))),
+            (501, Outcome::Rejected(Cause::Other(501))),
+            (504, Outcome::Retry(Cause::Unavailable)),
+        ] {
+            assert_eq!(rules.outcome_of(status), expected, "{status}");
+        }
+    }
 
     #[test]
     fn retry_after_is_seconds_or_a_date_and_has_a_cap() {

@@ -1,16 +1,17 @@
 //! The sink's configuration keys and their validation. Validation errors never quote a URL or a
 //! header value, because these can contain secrets.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_cdc::decode::Image;
 use highwater_cdc::rules::events::outbox::Outbox;
-use highwater_cdc::rules::events::{MESSAGE_KEY, MessageKeys, SIMPLE, WHEN, When};
-use highwater_cdc::rules::shape::{self, DestinationShape};
+use highwater_cdc::rules::events::{MessageKeys, SIMPLE, WHEN, When};
+use highwater_cdc::rules::shape::DestinationShape;
 use highwater_cdc::rules::{Masks, Rules};
 use highwater_connector::Importance::{High, Low, Medium};
 use highwater_connector::KeyType::{Boolean, Choice, Int, List, Password, String as Text};
 use highwater_connector::{Config, ConfigKey, Problem, WorkerOptions, keys};
+use highwater_event_sink::{EventSettings, Format, Limits, Mode, RetryPolicy, SettingNames};
 use highwater_net::http::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
 use highwater_net::tls::{ClientConfig, ClientTls, Pem, PemPlace, Verification, pem, rustls};
 use highwater_net::{Backoff, Jitter};
@@ -19,9 +20,10 @@ use serde_json::Value;
 
 use crate::allowed_urls::{AllowedUrls, has_login, http_url};
 use crate::deletes::DeleteTarget;
+use crate::error;
 use crate::path::PathTemplate;
-use crate::queue::Limits;
 use crate::response::{StatusRules, Statuses};
+use crate::routes::Routes;
 use crate::signature::Signer;
 
 pub(crate) const URL: &str = "http.url";
@@ -157,153 +159,41 @@ const RESERVED_HEADERS: [&str; 14] = [
     "webhook-timestamp",
 ];
 
-/// The form of one record in a request's body.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Body {
-    Row,
-    Value,
-    Record,
-}
-
-/// The value of `http.mode`: the purpose of a webhook that does more than forward records.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Mode {
-    /// Only the application's changes are sent, and no snapshot rows.
-    Events,
-    /// The receiver is kept equal to the selected rows.
-    Copy,
-}
-
-/// The options of `http.mode=events`. Both are false in other modes.
-pub(crate) struct EventOptions {
-    /// Whether the receiver gets an update that crosses a `where` as an insert or a delete.
-    pub(crate) rewrites_updates: bool,
-    /// Whether the receiver gets each table's first snapshot.
-    pub(crate) sends_first_rows: bool,
-}
-
 /// The sink's validated configuration. It does not implement `Debug`, because it contains secrets.
 pub(crate) struct Settings {
-    pub(crate) url: Url,
-    /// The URL's scheme, host and port, and those of the URL for deletes if they differ. Logs and error
-    /// messages show only these parts.
-    pub(crate) origin: String,
-    pub(crate) allowed: AllowedUrls,
-    pub(crate) path: Option<PathTemplate>,
-    pub(crate) deletes: DeleteTarget,
-    pub(crate) mode: Option<Mode>,
-    method: Method,
-    delete_method: Option<Method>,
-    pub(crate) rules: Rules,
-    pub(crate) masks: Masks,
-    pub(crate) shape: DestinationShape,
-    pub(crate) when: When,
-    pub(crate) outbox: Option<Outbox>,
-    pub(crate) events: EventOptions,
-    pub(crate) typed_values: bool,
-    pub(crate) max_attempts: Option<u64>,
+    pub(crate) routes: Arc<Routes>,
+    pub(crate) events: EventSettings,
     pub(crate) headers: HeaderMap,
     pub(crate) signer: Signer,
     pub(crate) tls: ClientConfig,
-    pub(crate) body: Body,
-    /// Whether the event of `format: simple` replaces each [`Body::Value`].
-    pub(crate) is_simple: bool,
-    pub(crate) message_keys: MessageKeys,
     pub(crate) limits: Limits,
     pub(crate) timeout: Duration,
-    pub(crate) backoff: Backoff,
     pub(crate) statuses: StatusRules,
-    pub(crate) not_found_limit: Duration,
-    pub(crate) max_rejections: u64,
+    pub(crate) retry_policy: RetryPolicy,
 }
 
 impl Settings {
     pub(crate) fn read(config: &Config, allowed: &AllowedUrls) -> Result<Self, Problem> {
-        let url = http_url(config.text(URL)).map_err(|why| Problem::new(URL, why))?;
-        allowed.check(&url).map_err(|why| Problem::new(URL, why))?;
         let count = |key| usize::try_from(config.int(key)).unwrap_or(1);
         let statuses = |key| Statuses::parse(&config.list(key)).map_err(|it| Problem::new(key, it));
-        let body = match config.text(BODY) {
-            "value" | SIMPLE => Body::Value,
-            "row" => Body::Row,
-            _ => Body::Record,
+        let limits = Limits {
+            requests: count(REQUESTS),
+            batch_records: count(BATCH_RECORDS),
+            batch_bytes: count(BATCH_BYTES),
+            batch_wait: config.millis(BATCH_WAIT),
         };
-        let path = config.given(PATH).map(PathTemplate::parse).transpose();
-        let path = path.map_err(|why| Problem::new(PATH, why))?;
-        let method = |key| config.given(key).filter(|name| *name != "auto")?.parse::<Method>().ok();
-        let deletes = DeleteTarget::read(config, &url, allowed)?;
-
-        let max_attempts = u64::try_from(config.int(MAX_ATTEMPTS)).ok().filter(|limit| *limit > 0);
-        if max_attempts.is_some() && count(REQUESTS) == 1 {
-            let why = format!(
-                "requires {REQUESTS} above 1, because attempts count only while other records succeed"
-            );
-            return Err(Problem::new(MAX_ATTEMPTS, why));
-        }
-
-        let mode = match config.text(MODE) {
-            "events" => Some(Mode::Events),
-            "copy" => Some(Mode::Copy),
-            _ => None,
-        };
-        let rules = parsed_list(config, RULES, Rules::from_json)?;
-        if mode == Some(Mode::Copy) && rules.filters_changes() {
-            let why = format!(
-                "cannot have operationTypes or changedColumns with {MODE}=copy, because a copy needs \
-                 every change of its rows"
-            );
-            return Err(Problem::new(RULES, why));
-        }
-
-        let is_events = mode == Some(Mode::Events);
-        let when = When::read(config)?;
-        if !is_events && !when.is_empty() {
-            return Err(Problem::new(WHEN, format!("requires {MODE}=events")));
-        }
-
-        let shape = DestinationShape::read(config)?;
-        let keeps_updates = is_events && config.int(EVENTS_VERSION) > 1;
-        let events = EventOptions {
-            rewrites_updates: is_events && !keeps_updates && shape.spec().has_filters(),
-            sends_first_rows: is_events && config.flag(EVENTS_SNAPSHOT),
-        };
+        let routes = Arc::new(routes(config, allowed, limits)?);
 
         let settings = Self {
-            when,
-            outbox: Outbox::read(config, is_events)?,
-            events,
-            mode,
-            allowed: allowed.clone(),
-            path,
-            method: method(METHOD).unwrap_or(Method::POST),
-            delete_method: method(DELETE_METHOD),
-            rules,
-            masks: parsed_list(config, MASKS, Masks::from_json)?,
-            shape: if keeps_updates { shape.for_events() } else { shape },
-            // The format simple has typed values of its own.
-            typed_values: config.flag(TYPED_VALUES) && config.text(BODY) != SIMPLE,
-            max_attempts,
-            origin: origins(&url, deletes.url.as_ref()),
-            deletes,
-            headers: headers(config, &url)?,
+            retry_policy: retry_policy(config, limits)?,
+            events: event_settings(config, Arc::clone(&routes))?,
+            headers: headers(config, &routes.url)?,
             signer: Signer::parse(config.text(SECRETS)).map_err(|it| Problem::new(SECRETS, it))?,
-            tls: tls(config, &url)?,
-            url,
-            body,
-            is_simple: config.text(BODY) == SIMPLE,
-            message_keys: MessageKeys::read(config)?,
-            limits: Limits {
-                requests: count(REQUESTS),
-                batch_records: count(BATCH_RECORDS),
-                batch_bytes: count(BATCH_BYTES),
-                batch_wait: config.millis(BATCH_WAIT),
-            },
+            tls: tls(config, &routes.url)?,
+            routes,
+            limits,
             timeout: config.millis(TIMEOUT),
-            backoff: Backoff::new(config.millis(FIRST_BACKOFF), config.millis(MAX_BACKOFF))
-                .with_jitter(Jitter::Half),
             statuses: StatusRules { retried: statuses(RETRIED)?, rejected: statuses(REJECTED)? },
-            not_found_limit: config.millis(NOT_FOUND_LIMIT),
-            max_rejections: config.int(MAX_REJECTIONS).try_into().unwrap_or(u64::MAX),
         };
         settings.batch_problem().or_else(|| settings.simple_problem()).map_or(Ok(settings), Err)
     }
@@ -312,28 +202,27 @@ impl Settings {
     fn simple_problem(&self) -> Option<Problem> {
         const HAS_KEY: &str = "cannot have a key with the format simple, whose events are not \
                                requests for one row; remove the key, or use http.body=row";
-        if !self.is_simple || !self.is_per_row() {
+        if self.events.format != Format::Simple || !self.routes.is_per_row() {
             return None;
         }
-        let is_in_path = self.path.as_ref().is_some_and(PathTemplate::uses_key);
-        Some(Problem::new(if is_in_path { PATH } else { DELETE_PATH }, HAS_KEY))
+        Some(Problem::new(if self.routes.has_key_in_path() { PATH } else { DELETE_PATH }, HAS_KEY))
     }
 
     /// Returns the setting that contradicts the size of a batch.
     fn batch_problem(&self) -> Option<Problem> {
         const HAS_KEY: &str = "cannot have a key with batches, because a request has several rows";
-        let (key, why) = if !self.is_batched() {
+        let (key, why) = if !self.limits.is_batched() {
             if self.limits.batch_wait.is_zero() {
                 return None;
             }
             (BATCH_WAIT, "has no effect unless a batch can have more than one record")
-        } else if self.body == Body::Row {
+        } else if self.events.format == Format::Row {
             (BODY, "cannot be row with batches, because a row does not name its operation")
-        } else if self.path.as_ref().is_some_and(PathTemplate::uses_key) {
+        } else if self.routes.has_key_in_path() {
             (PATH, HAS_KEY)
-        } else if self.has_key_in_delete_path() {
+        } else if self.routes.has_key_in_delete_path() {
             (DELETE_PATH, HAS_KEY)
-        } else if self.delete_method.is_some() {
+        } else if self.routes.delete_method.is_some() {
             (DELETE_METHOD, "cannot be used with batches, because a request has several operations")
         } else {
             return None;
@@ -344,17 +233,18 @@ impl Settings {
     /// Returns the settings that cannot work with the worker's.
     pub(crate) fn conflicts(&self, worker: WorkerOptions) -> Vec<Problem> {
         let mut problems = Vec::new();
-        if self.max_attempts.is_some() && !worker.keeps_dead_letters {
+        if self.retry_policy.max_attempts.is_some() && !worker.keeps_dead_letters {
             let why = "requires errors.tolerance=all and errors.deadletterqueue.topic.name";
             problems.push(Problem::new(MAX_ATTEMPTS, why));
         }
-        if self.is_batched() && self.body == Body::Value && worker.has_transforms {
+        let sends_only_values = matches!(self.events.format, Format::Value | Format::Simple);
+        if self.limits.is_batched() && sends_only_values && worker.has_transforms {
             let why = "must be record for batches with transforms, because a transformed value may \
                        not name its operation";
             problems.push(Problem::new(BODY, why));
         }
         let key_needing_stored_record =
-            self.setting_that_needs_changes().or(self.routing_setting());
+            self.events.setting_that_needs_changes().or(self.routes.routing_setting());
         if let Some(key) = key_needing_stored_record.filter(|_| worker.has_transforms) {
             let why =
                 "cannot be combined with transforms, because it uses the record as it is stored";
@@ -362,103 +252,103 @@ impl Settings {
         }
         problems
     }
+}
 
-    pub(crate) fn method(&self, is_delete: bool) -> Method {
-        match &self.delete_method {
-            Some(method) if is_delete => method.clone(),
-            None if is_delete && self.is_per_row() => Method::DELETE,
-            _ => self.method.clone(),
-        }
+fn body_format(config: &Config) -> Format {
+    match config.text(BODY) {
+        "value" => Format::Value,
+        "row" => Format::Row,
+        SIMPLE => Format::Simple,
+        _ => Format::Record,
+    }
+}
+
+fn routes(config: &Config, allowed: &AllowedUrls, limits: Limits) -> Result<Routes, Problem> {
+    let url = http_url(config.text(URL)).map_err(|why| Problem::new(URL, why))?;
+    allowed.check(&url).map_err(|why| Problem::new(URL, why))?;
+    let path = config.given(PATH).map(PathTemplate::parse).transpose();
+    let path = path.map_err(|why| Problem::new(PATH, why))?;
+    let deletes = DeleteTarget::read(config, &url, allowed)?;
+
+    let method = |key| config.given(key).filter(|name| *name != "auto")?.parse::<Method>().ok();
+    Ok(Routes {
+        origin: origins(&url, deletes.url.as_ref()),
+        url,
+        allowed: allowed.clone(),
+        path,
+        deletes,
+        method: method(METHOD).unwrap_or(Method::POST),
+        delete_method: method(DELETE_METHOD),
+        is_row_body: body_format(config) == Format::Row,
+        is_batched: limits.is_batched(),
+    })
+}
+
+fn retry_policy(config: &Config, limits: Limits) -> Result<RetryPolicy, Problem> {
+    let max_attempts = u64::try_from(config.int(MAX_ATTEMPTS)).ok().filter(|limit| *limit > 0);
+    if max_attempts.is_some() && limits.requests == 1 {
+        let why = format!(
+            "requires {REQUESTS} above 1, because attempts count only while other records succeed"
+        );
+        return Err(Problem::new(MAX_ATTEMPTS, why));
     }
 
-    /// Returns true if the delete of the row with this key would be a DELETE of a URL that can address other
-    /// rows too, although no setting names that method.
-    pub(crate) fn deletes_collection(&self, key: Option<&Image<'_>>) -> bool {
-        let (_, path) = self.target(true);
-        self.delete_method.is_none()
-            && self.is_per_row()
-            && !path.is_some_and(|path| path.has_whole_key(key))
+    Ok(RetryPolicy {
+        backoff: Backoff::new(config.millis(FIRST_BACKOFF), config.millis(MAX_BACKOFF))
+            .with_jitter(Jitter::Half),
+        max_attempts,
+        max_rejections: config.int(MAX_REJECTIONS).try_into().ok(),
+        missing_target_limit: config.millis(NOT_FOUND_LIMIT),
+    })
+}
+
+fn event_settings(config: &Config, routes: Arc<Routes>) -> Result<EventSettings, Problem> {
+    let mode = match config.text(MODE) {
+        "events" => Some(Mode::Events),
+        "copy" => Some(Mode::Copy),
+        _ => None,
+    };
+    let rules = parsed_list(config, RULES, Rules::from_json)?;
+    if mode == Some(Mode::Copy) && rules.filters_changes() {
+        let why = format!(
+            "cannot have operationTypes or changedColumns with {MODE}=copy, because a copy needs \
+             every change of its rows"
+        );
+        return Err(Problem::new(RULES, why));
     }
 
-    /// Returns true if each request's body is a JSON array.
-    pub(crate) const fn is_batched(&self) -> bool {
-        self.limits.batch_records > 1
+    let is_events = mode == Some(Mode::Events);
+    let when = When::read(config)?;
+    if !is_events && !when.is_empty() {
+        return Err(Problem::new(WHEN, format!("requires {MODE}=events")));
     }
 
-    /// Returns the URL for a write or a delete, and the path that is appended to it.
-    pub(crate) fn target(&self, is_delete: bool) -> (&Url, Option<&PathTemplate>) {
-        if !is_delete {
-            return (&self.url, self.path.as_ref());
-        }
-        let DeleteTarget { url, path, .. } = &self.deletes;
-        (url.as_ref().unwrap_or(&self.url), path.as_ref().or(self.path.as_ref()))
-    }
-
-    pub(crate) fn paths(&self) -> impl Iterator<Item = &PathTemplate> {
-        self.path.iter().chain(&self.deletes.path)
-    }
-
-    pub(crate) fn has_in_path(&self, key_column: &str) -> bool {
-        self.paths().any(|path| path.uses_column(key_column))
-    }
-
-    /// Returns a setting that makes a request's URL depend on its record.
-    pub(crate) fn routing_setting(&self) -> Option<&'static str> {
-        if self.path.is_some() { Some(PATH) } else { self.deletes.setting() }
-    }
-
-    pub(crate) fn has_key_in_delete_path(&self) -> bool {
-        self.target(true).1.is_some_and(PathTemplate::uses_key)
-    }
-
-    /// Returns true if each request carries or addresses one row.
-    pub(crate) fn is_per_row(&self) -> bool {
-        self.body == Body::Row || self.paths().any(PathTemplate::uses_key)
-    }
-
-    /// Returns true if a copy's receiver loses the values that a row lacks.
-    pub(crate) fn replaces_documents(&self) -> bool {
-        self.mode == Some(Mode::Copy) && self.body == Body::Row && self.method != Method::PATCH
-    }
-
-    /// Returns true if masks or typed values change the values in a record.
-    pub(crate) fn rewrites(&self) -> bool {
-        self.typed_values || !self.masks.is_empty()
-    }
-
-    /// Returns true if a message's body or order depends on the columns of its table.
-    pub(crate) fn reads_events(&self) -> bool {
-        self.is_simple || !self.message_keys.is_empty()
-    }
-
-    pub(crate) fn needs_descriptions(&self) -> bool {
-        self.rewrites()
-            || self.reads_events()
-            || !self.rules.is_empty()
-            || !self.shape.is_empty()
-            || self.mode.is_some()
-    }
-
-    /// Returns true if a request depends on a change's table, operation or columns.
-    pub(crate) fn reads_changes(&self) -> bool {
-        self.needs_descriptions()
-            || self.body == Body::Row
-            || self.routing_setting().is_some()
-            || self.delete_method.is_some()
-    }
-
-    /// Returns a setting under which only database changes can be sent.
-    pub(crate) fn setting_that_needs_changes(&self) -> Option<&'static str> {
-        let used = [
-            (MASKS, !self.masks.is_empty()),
-            (shape::SETTING, !self.shape.is_empty()),
-            (TYPED_VALUES, self.typed_values),
-            (BODY, self.body == Body::Row || self.is_simple),
-            (MESSAGE_KEY, !self.message_keys.is_empty()),
-            (MODE, self.mode.is_some()),
-        ];
-        used.into_iter().find_map(|(key, is_used)| is_used.then_some(key))
-    }
+    let shape = DestinationShape::read(config)?;
+    let keeps_updates = is_events && config.int(EVENTS_VERSION) > 1;
+    let rewrites_updates = is_events && !keeps_updates && shape.spec().has_filters();
+    let format = body_format(config);
+    Ok(EventSettings {
+        mode,
+        format,
+        rules,
+        shape: if keeps_updates { shape.for_events() } else { shape },
+        when,
+        outbox: Outbox::read(config, is_events)?,
+        masks: parsed_list(config, MASKS, Masks::from_json)?,
+        message_keys: MessageKeys::read(config)?,
+        sends_first_rows: is_events && config.flag(EVENTS_SNAPSHOT),
+        // The format simple has typed values of its own.
+        typed_values: config.flag(TYPED_VALUES) && format != Format::Simple,
+        addressing: routes,
+        warnings: Vec::from_iter(rewrites_updates.then(error::updates_rewritten)),
+        names: SettingNames {
+            mode: MODE,
+            format: BODY,
+            rules: RULES,
+            masks: MASKS,
+            typed_values: TYPED_VALUES,
+        },
+    })
 }
 
 fn origins(url: &Url, for_deletes: Option<&Url>) -> String {

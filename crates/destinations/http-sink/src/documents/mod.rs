@@ -1,43 +1,30 @@
-//! Sends whole documents that another crate has built, through the webhook's own engine.
+//! Builds the requests for whole documents that another crate has joined, and sends them with the
+//! webhook's engine and client.
 //!
-//! A document is the whole JSON of one key, which each write replaces. The engine queues, sends and
-//! retries the requests in its own tasks, and [`DocumentSender`] polls it until all are answered.
-//!
-//! `settings` has the keys that apply to documents. `context` gives the engine the worker's services, and
-//! collects its rejections.
+//! A document is the whole JSON of one key, which each write replaces. `settings` has the keys that apply
+//! to documents.
 
-mod context;
 mod settings;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_connector::{
-    Attempt, AttemptContent, ConnectorError, LogRecord, SampleRow, SinkContext, TopicPartition,
-    name_parts,
+    Attempt, AttemptContent, ConnectorError, SampleRow, SinkContext, name_parts,
+};
+use highwater_event_sink::{
+    Address, Addressing as _, PageMessage, PageSender, Route, hashed_id, invalid_setting,
+    send_sample, send_test,
 };
 use highwater_net::http::percent_encode;
 use jiff::Timestamp;
-use parking_lot::Mutex;
 use serde_json::json;
-use tokio::time::{Instant, sleep};
 
-use self::context::RejectionCollector;
 pub use self::settings::{DOCUMENT_KEYS, DocumentSettings};
 use crate::client::Client;
-use crate::engine::{Engine, EngineState};
-use crate::error;
-use crate::manual::{self, ManualSender};
-use crate::message::{Message, Route, hashed_id};
 use crate::path::PathValues;
-
-const POLL_INTERVAL: Duration = Duration::from_millis(2);
-
-/// The time without any success after which failing requests end the attempt, so that the status shows
-/// their cause.
-const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+use crate::routes::{OPERATION_HEADER, Routes, TABLE_HEADER};
 
 /// Returns the reason why the server must not contact a URL.
 pub type UrlCheck = Arc<dyn Fn(&str) -> Result<(), String> + Send + Sync>;
@@ -54,8 +41,8 @@ pub struct DocumentWrite<'a> {
 impl DocumentSettings {
     /// Sends the signed request that has no document.
     pub async fn send_test(&self, check_url: &UrlCheck) -> Result<Attempt, ConnectorError> {
-        let settings = self.read(check_url).map_err(error::invalid)?;
-        Ok(ManualSender::new(settings)?.send_test().await)
+        let settings = self.read(check_url).map_err(invalid_setting)?;
+        Ok(send_test(settings.events.format, &*Client::new(settings)?).await)
     }
 
     /// Sends a made-up row as a whole document.
@@ -64,16 +51,16 @@ impl DocumentSettings {
         check_url: &UrlCheck,
         sample: &SampleRow,
     ) -> Result<(Attempt, AttemptContent), ConnectorError> {
-        let settings = self.read(check_url).map_err(error::invalid)?;
-        manual::send_sample(settings, sample).await
+        let settings = self.read(check_url).map_err(invalid_setting)?;
+        send_sample(settings.events.clone(), Client::new(settings)?, sample).await
     }
 }
 
 /// The requests of one task. Dropping it cancels them.
 pub struct DocumentSender {
-    engine: Arc<Engine>,
-    rejections: Arc<RejectionCollector>,
-    trail: TopicPartition,
+    sender: PageSender,
+    routes: Arc<Routes>,
+    trail: String,
     check_url: UrlCheck,
     /// The trail and the sender's start time. With `serial`, it gives each request its own idempotency
     /// key. A hash of the content would repeat when a document returns to an earlier content.
@@ -93,12 +80,11 @@ impl DocumentSender {
         context: Arc<dyn SinkContext>,
         check_url: UrlCheck,
     ) -> Result<Self, ConnectorError> {
-        let client = settings.read(&check_url).and_then(Client::new).map_err(error::invalid)?;
-        let rejections = Arc::new(RejectionCollector::new(context));
+        let settings = settings.read(&check_url).map_err(invalid_setting)?;
         Ok(Self {
-            engine: Engine::new(Arc::new(client), rejections.clone()),
-            rejections,
-            trail: TopicPartition::new(trail, 0),
+            routes: Arc::clone(&settings.routes),
+            sender: PageSender::new(Client::new(settings)?, context),
+            trail: trail.to_owned(),
             check_url,
             id_seed: format!("{trail}/{}", Timestamp::now()),
             serial: 0,
@@ -120,13 +106,14 @@ impl DocumentSender {
         let mut messages = Vec::new();
         for (index, write) in writes.iter().enumerate() {
             match self.message(table, index, write) {
-                Ok(message) if message.route.deletes_collection => {
-                    let subject = format!("a document of {table}");
-                    let columns: Vec<_> = write.key.iter().map(|(name, _)| *name).collect();
-                    let settings = &self.engine.client.settings;
-                    return Err(error::deletes_collection(settings, &subject, &columns));
+                Ok(message) => {
+                    if message.route.is_delete {
+                        let columns: Vec<_> = write.key.iter().map(|(name, _)| *name).collect();
+                        self.routes
+                            .check_delete(&columns, &format_args!("a document of {table}"))?;
+                    }
+                    messages.push(message);
                 }
-                Ok(message) => messages.push(message),
                 Err(why) if write.document.is_some() => {
                     rejected.insert(index, format!("it {why}"));
                 }
@@ -135,70 +122,11 @@ impl DocumentSender {
             }
         }
 
-        self.deliver(messages, note_progress).await?;
-        for index in self.rejections.take() {
+        for index in self.sender.send(messages, note_progress).await? {
             let reason = "the receiver has rejected it, as highwater webhook attempts shows";
             rejected.insert(index, reason.to_owned());
         }
         Ok(rejected)
-    }
-
-    /// Queues the messages as the engine has room, and waits until all are answered.
-    async fn deliver(
-        &self,
-        messages: Vec<Message>,
-        note_progress: &(dyn Fn() -> Result<(), ConnectorError> + Sync),
-    ) -> Result<(), ConnectorError> {
-        let mut unqueued = messages.into_iter();
-        let mut remaining = unqueued.len();
-        let mut progressed_at = Instant::now();
-        while remaining > 0 {
-            self.engine.change(|state| {
-                while !state.queue.is_full()
-                    && let Some(message) = unqueued.next()
-                {
-                    state.queue.push(message);
-                }
-            });
-            sleep(POLL_INTERVAL).await;
-
-            let state = self.engine.state();
-            let unanswered = unqueued.len() + state.queue.len();
-            if unanswered < remaining {
-                note_progress()?;
-            }
-            // A wait that the receiver has requested is not a stall.
-            if unanswered < remaining || !state.requested_wait().is_zero() {
-                progressed_at = Instant::now();
-            }
-            remaining = unanswered;
-            self.check_health(&state, progressed_at)?;
-        }
-        Ok(())
-    }
-
-    /// Fails if the engine has failed, a delivery has panicked, or the requests have stalled.
-    fn check_health(
-        &self,
-        state: &EngineState,
-        progressed_at: Instant,
-    ) -> Result<(), ConnectorError> {
-        if let Some(failure) = &state.failure {
-            return Err(failure.clone());
-        }
-        // A delivery that ends normally removes itself first.
-        if state.deliveries.values().any(|delivery| delivery.task.is_finished()) {
-            return Err(error::panicked());
-        }
-
-        // The minimum is the request that has failed for the longest time.
-        match state.deliveries.values().filter_map(|delivery| delivery.failing.as_ref()).min() {
-            Some((_, cause)) if progressed_at.elapsed() >= STALL_TIMEOUT => {
-                let origin = &self.engine.client.settings.origin;
-                Err(error::unavailable(format!("a request to {origin} keeps failing: {cause}")))
-            }
-            _ => Ok(()),
-        }
     }
 
     /// Builds the request of one write. The error is a predicate, such as "has no path".
@@ -207,9 +135,9 @@ impl DocumentSender {
         table: &str,
         index: usize,
         write: &DocumentWrite<'_>,
-    ) -> Result<Message, String> {
+    ) -> Result<PageMessage, String> {
         let is_delete = write.document.is_none();
-        let (base, path) = self.engine.client.settings.target(is_delete);
+        let (base, path) = self.routes.target(is_delete);
         // The key's JSON is built as text, which keeps its columns in order.
         let columns: Vec<_> = write
             .key
@@ -218,52 +146,23 @@ impl DocumentSender {
             .collect();
         let key = format!("{{{}}}", columns.join(","));
         let values = PathValues {
-            topic: &self.trail.topic,
+            topic: &self.trail,
             table: name_parts(table),
             key: serde_json::from_str(&key).ok(),
         };
         let url = path.ok_or("has no path")?.url(base, &values)?;
         (self.check_url)(url.as_str()).map_err(|why| format!("has a URL that {why}"))?;
-        let deletes_collection =
-            is_delete && self.engine.client.settings.deletes_collection(values.key.as_ref());
 
         let operation = if is_delete { "delete" } else { "upsert" };
-        let headers = vec![
-            ("highwater-operation", operation.to_owned()),
-            ("highwater-table", percent_encode(table)),
-        ];
+        let attributes =
+            vec![(OPERATION_HEADER, operation.to_owned()), (TABLE_HEADER, percent_encode(table))];
+        let address = Address { target: Some(url.into()), attributes };
         self.serial += 1;
-        Ok(Message {
+        Ok(PageMessage {
+            index,
             id: hashed_id("doc", [self.id_seed.as_bytes(), self.serial.to_be_bytes().as_slice()]),
-            // The writes have distinct keys, so none waits for another.
-            order_key: Some(self.serial),
             json: Bytes::copy_from_slice(write.document.unwrap_or("{}").as_bytes()),
-            route: Route {
-                is_delete,
-                deletes_collection,
-                is_notice: false,
-                url: Some(url),
-                headers,
-            },
-            masked_key: None,
-            // The engine reports a rejection with this record, whose offset identifies the write.
-            record: LogRecord {
-                from: self.trail.clone(),
-                offset: i64::try_from(index).unwrap_or(i64::MAX),
-                timestamp: 0,
-                key: None,
-                value: None,
-                headers: Vec::new(),
-            },
-            failed: Mutex::default(),
+            route: Route { address, is_delete, is_notice: false },
         })
-    }
-}
-
-impl Drop for DocumentSender {
-    fn drop(&mut self) {
-        let mut state = self.engine.state();
-        state.is_paused = true;
-        state.deliveries.clear();
     }
 }

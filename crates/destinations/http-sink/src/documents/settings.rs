@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 use highwater_connector::{
     Config, ConfigKey, Importance, KeyType, Problem, SinkConnector as _, name_parts,
 };
+use highwater_event_sink::hashed_id;
 
 use super::UrlCheck;
 use crate::allowed_urls::http_url;
-use crate::message::hashed_id;
 use crate::settings::{
     BODY, DELETE_METHOD, DELETE_PATH, DELETE_URL, KEYS, MAX_REJECTIONS, PATH, RETRIED, SECRETS,
     Settings, URL,

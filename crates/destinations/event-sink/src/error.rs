@@ -1,0 +1,72 @@
+//! The engine's errors and warning codes. A transport supplies the codes and remedies of failed deliveries.
+
+use highwater_cdc::decode::key_columns;
+use highwater_connector::text::row_data;
+use highwater_connector::{ConnectorError, ErrorKind, LogRecord, Problem};
+
+use crate::encode::decode;
+use crate::transport::{Failure, Transport};
+
+/// The engine's guarantee after a failure, for [`ConnectorError::keeping`].
+pub const RECORDS_KEPT: &str =
+    "all records; the position does not advance past one that was not delivered";
+
+/// The code of the warnings that a receiver lacks changes.
+pub(crate) const RECEIVER_DIFFERS: &str = "WEBHOOK_COPY_DIFFERS";
+
+/// The code of the warnings about changes that a receiver of events will never get.
+pub(crate) const MISSED_CHANGES: &str = "EVENTS_MISSED";
+
+/// The code of the warning that a foreign key action has changed rows without a record.
+pub(crate) const UNLOGGED_CASCADE: &str = "MYSQL_CASCADE_NOT_LOGGED";
+
+const MAX_KEY_CHARS: usize = 200;
+
+/// Returns the error that stops a task whose setting has a problem.
+pub fn invalid_setting(Problem { key, message }: Problem) -> ConnectorError {
+    let what = format!("{key} {message}");
+    let remedy = format!("correct {key}");
+    ConnectorError::stop("CONFIG_INVALID", ErrorKind::Configuration, what, remedy)
+}
+
+/// Names a change by its table and key, and any other record by its partition and offset.
+pub(crate) fn describe(record: &LogRecord) -> String {
+    let LogRecord { from, offset, key, .. } = record;
+    let Some(table) = decode(record).and_then(|change| change.table) else {
+        return format!("record {from}@{offset}");
+    };
+    let key = key.as_deref().and_then(key_columns).map(|key| {
+        format!(" with key {}", row_data(format_args!("{:.MAX_KEY_CHARS$}", key.get())))
+    });
+    format!("the record of {table}{} (offset {offset} of {from})", key.unwrap_or_default())
+}
+
+/// Returns the error for a record that cannot be delivered. `why` continues a sentence about it.
+pub(crate) fn bad_record(
+    transport: &dyn Transport,
+    record: &LogRecord,
+    why: &str,
+) -> ConnectorError {
+    transport.error(Failure::BadRecord, format!("{} {why}", describe(record)))
+}
+
+pub(crate) fn panicked() -> ConnectorError {
+    ConnectorError::again("TASK_PANICKED", ErrorKind::Sink, "a request panicked")
+        .keeping(RECORDS_KEPT)
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_connector::text::{hide_row_data, show_row_data};
+
+    use super::*;
+    use crate::encode::tests::change_record;
+
+    #[test]
+    fn a_bad_change_is_named_by_its_table_and_by_its_key_as_row_data() {
+        let what = describe(&change_record(serde_json::json!({"op": "c"})));
+        let expected = r#"the record of s.t with key {"id":1} (offset 19 of shop-0)"#;
+        assert_eq!(show_row_data(&what), expected);
+        assert!(!hide_row_data(&what).contains(r#""id""#));
+    }
+}
