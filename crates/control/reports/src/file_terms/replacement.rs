@@ -73,9 +73,12 @@ impl FileTerms {
         Replacement::Command(format!("highwater pipeline {verb} {pipeline}{flags}"))
     }
 
+    pub(super) fn apply_command(&self) -> String {
+        format!("highwater pipeline apply {}", shell_word(&self.path))
+    }
+
     fn edit(&self, instruction: String) -> FileEdit {
-        let apply_command = format!("highwater pipeline apply {}", shell_word(&self.path));
-        FileEdit { instruction, lines: Vec::new(), apply_command }
+        FileEdit { instruction, lines: Vec::new(), apply_command: self.apply_command() }
     }
 
     /// Returns the edit that gives a connector these settings.

@@ -22,6 +22,20 @@ fn a_patch_becomes_lines_and_the_other_steps_stay() {
 }
 
 #[test]
+fn the_file_is_applied_before_a_restart_that_depends_on_its_members() {
+    let restart = Action::Restart.of("shop");
+    assert_eq!(
+        Wording::File(&terms()).reword(&advice!("check database.password; then {restart}")),
+        "check `password:`; then apply any change of the file with highwater pipeline apply /f.yaml, \
+         and run highwater pipeline restart shop --source"
+    );
+    assert_eq!(
+        Wording::File(&terms()).reword(&advice!("grant the role; then {restart}")),
+        "grant the role; then highwater pipeline restart shop --source"
+    );
+}
+
+#[test]
 fn a_replaced_command_is_no_step() {
     let worded = terms().remedy(&Action::set("a.b", "c").of("shop"));
     let steps: Vec<_> = worded.steps().map(|step| step.text).collect();

@@ -58,10 +58,21 @@ impl<'a> Wording<'a> {
 
     pub(crate) fn print(self, advice: &Advice) -> PrintedAdvice {
         let mut printed = PrintedAdvice { advice: advice.with_text(""), steps: Vec::new() };
+        let mut names_member = false;
         for part in advice.parts() {
+            // A restart does not read the file, so it would still use a member's earlier value.
+            if let (Self::File(file), AdvicePart::Action(advised)) = (self, &part)
+                && std::mem::take(&mut names_member)
+                && *advised.action == Action::Restart
+            {
+                printed.add_apply(&file.apply_command());
+            }
+
             match part {
                 AdvicePart::Text(text) if matches!(self, Self::File(_)) => {
-                    printed.add_text(&lines::with_member_names(text));
+                    let worded = lines::with_member_names(text);
+                    names_member |= worded != text;
+                    printed.add_text(&worded);
                 }
                 AdvicePart::Text(text) => printed.add_text(text),
                 AdvicePart::Phrase(phrase) => printed.add_text(self.phrase(phrase)),
@@ -154,6 +165,15 @@ impl PrintedAdvice {
                 return;
             }
         }
+    }
+
+    /// Adds the command that applies the file, before a command that follows in the same sentence.
+    fn add_apply(&mut self, command: &str) {
+        self.remove_introduction();
+        self.add_text("apply any change of the file with ");
+        self.note_command(command);
+        self.add(step(RemedyStepKind::Command, command));
+        self.add_text(", and run ");
     }
 
     fn add_edit(&mut self, edit: &FileEdit) {
