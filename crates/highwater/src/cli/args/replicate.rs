@@ -185,11 +185,11 @@ pub(crate) struct VerifyArguments {
 }
 
 pub(super) fn recheck(text: &str) -> Result<Duration, &'static str> {
-    let seconds = Some(super::seconds(text)?).filter(|it| *it <= 3_600.0);
-    seconds.map(Duration::from_secs_f64).ok_or("use at most 1h")
+    let seconds = super::seconds(text).ok().filter(|it| *it <= 3_600.0);
+    seconds.map(Duration::from_secs_f64).ok_or("use a duration of at most 1h, such as 90s or 5m")
 }
 
 pub(super) fn statement_timeout(text: &str) -> Result<Duration, &'static str> {
-    let seconds = Some(super::seconds(text)?).filter(|it| (1.0..=86_400.0).contains(it));
-    seconds.map(Duration::from_secs_f64).ok_or("use 1s to 24h")
+    let seconds = super::seconds(text).ok().filter(|it| (1.0..=86_400.0).contains(it));
+    seconds.map(Duration::from_secs_f64).ok_or("use a duration from 1s to 24h, such as 90s or 5m")
 }
