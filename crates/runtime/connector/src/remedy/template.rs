@@ -80,7 +80,8 @@ mod tests {
 
     #[test]
     fn the_text_is_that_of_format() {
-        let (name, count) = ("é\"", 1.25);
+        let name = "é\"";
+        let count = 1.25;
         let advice = advice!(
             "{name} {{{}}} {name:?} \
             {count:.1}\n\\ <b>",
@@ -91,7 +92,8 @@ mod tests {
 
     #[test]
     fn tags_and_nested_values_become_steps() {
-        let (table, inner) = ("t", &advice!("or {RESTART_TASK}"));
+        let table = "t";
+        let inner = &advice!("or {RESTART_TASK}");
         let advice = advice!("<sql>DROP TABLE {table}</sql>, <command>ls {}</command> {inner}", 1);
         let expected = [
             AdvicePart::Sql("DROP TABLE t"),
