@@ -4,8 +4,8 @@
 //! database: [`filter`] selects tables, [`columns`] selects and masks columns, [`schema`] describes
 //! them, [`encode`] writes keys and envelopes, [`route`] makes the records, and [`snapshot`] plans
 //! snapshots. [`repair`] addresses rows to one sink. [`debezium`] has Debezium's keys, signals and side records. [`source`] has the life
-//! cycle of a source: its settings, snapshot jobs, output, status and loop. Streams and sinks read the
-//! records back through [`decode`]. [`sql`] splits SQL into tokens. Only [`task`] and [`source`] do I/O, and only with the log.
+//! cycle of a source: its settings, snapshot jobs, output, status and loop. Streams read the
+//! records back through [`decode`], and copies receive them as the typed changes of [`batch`]. [`sql`] splits SQL into tokens. Only [`task`] and [`source`] do I/O, and only with the log.
 //!
 //! ```
 //! use highwater_cdc::encode::{Encoder, Format, JsonEncoder};
@@ -37,6 +37,7 @@ pub mod mutants;
 
 pub mod apply;
 pub mod baseline;
+pub mod batch;
 mod change;
 pub mod columns;
 pub mod debezium;
@@ -59,7 +60,7 @@ pub mod snapshot;
 pub mod source;
 pub mod sql;
 pub mod task;
-mod types;
+pub mod types;
 
 pub use change::{
     Cell, Change, FieldWriter, Op, Origin, Row, Scratch, SnapshotMark, SourceFields, ValueError,
@@ -76,6 +77,6 @@ pub use encode::cells::{CellEncoder, UnsuitableRow};
 pub use extra_rows::{ExtraRowsFinding, PENDING_CASCADES_FACT};
 pub use filter::renames::{ListedTables, TableRenames};
 pub use read_reason::{ReadReason, attach_hidden_rows, has_hidden_rows};
-pub use rules::filter::add_later_names;
+pub use rules::json::add_later_names;
 pub use snapshot::progress::requested_reads;
 pub use source::events::{HandledEvent, RecentEvents};

@@ -31,6 +31,7 @@ mod positions;
 mod settings;
 mod sink;
 mod state;
+mod trail_change;
 mod upgrade;
 mod value_text;
 

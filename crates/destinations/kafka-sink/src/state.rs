@@ -7,8 +7,8 @@ use highwater_cdc::ReadReason;
 use highwater_cdc::apply::Applied;
 use highwater_cdc::debezium::side::Transaction;
 use highwater_kafka_client::{OutgoingRecord, ReadRecord};
-use highwater_keyed_sink::{CopyEvent, CopyState, Defect};
 use highwater_sink_task::StoredCheckpoint;
+use highwater_sink_task::copy::{CopyEvent, CopyState, Defect};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::{RemoteTopic, TargetCluster};

@@ -1,6 +1,6 @@
 //! Converts the stored data of earlier releases to today's form. No I/O.
 
-use highwater_keyed_sink::CopyEvent;
+use highwater_sink_task::copy::CopyEvent;
 
 use crate::state::TopicState;
 

@@ -1,12 +1,7 @@
-//! The rules of a copied table, for the sinks that keep one.
+//! The destination that all stores of keys and values share.
 //!
-//! `highwater_sink_task` delivers batches and commits them. This crate decides what a record means
-//! for a table's copy:
+//! `highwater_sink_task` decodes batches and commits them. This crate turns their rows into documents:
 //!
-//! - `event` classifies a record, and finds the description of its table.
-//! - `state` tracks why a copy may differ from its table, and which snapshot may remove rows.
-//! - `status` derives the warnings from that state.
-//! - `reread` asks the source for the snapshots that repair a copy.
 //! - [`keyed`] is a whole destination for a store of keys and values.
 //! - [`kind`] makes such a store a kind of destination, with its URLs, its plan and `verify`.
 //! - [`search`] has the parts that the stores on search servers share.
@@ -22,16 +17,8 @@
 //! }
 //! ```
 
-mod event;
 pub mod keyed;
 pub mod kind;
-mod reread;
 pub mod search;
-mod state;
-mod status;
-pub use event::{Gap, TableEvent, decode_entry, describe};
-pub use reread::{RequestPace, Rereads};
-pub use state::{CopyEvent, CopyState, Defect, short_histories};
-pub use status::{CopyStatus, LOG_WHOLE_ROWS, REQUEST_SNAPSHOT};
 
 type Result<T, E = highwater_connector::ConnectorError> = std::result::Result<T, E>;

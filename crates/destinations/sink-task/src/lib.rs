@@ -5,11 +5,12 @@
 //! three traits that know its target:
 //!
 //! - [`Store`] connects, and claims the checkpoints.
-//! - [`Reader`] decodes records while the previous batch is being written.
+//! - [`Reader`] decodes records while the previous batch is being written. [`TrailReader`] serves
+//!   every sink that reads only a trail.
 //! - [`Destination`] writes batches, and commits them with their checkpoints.
 //!
 //! [`selection`] narrows a shared trail to the tables and columns of one sink. [`net`] reduces a
-//! batch to one change per key.
+//! batch to one change per key. [`copy`] tracks why a copy may differ from its table.
 //!
 //! No rollback is required. After any failure the destination is dropped, and the next task claims
 //! the checkpoints again. `testing/e2e/sink-conformance` has the scenarios that every sink must pass,
@@ -25,8 +26,8 @@
 //! }
 //! ```
 
-mod change;
 mod checkpoint;
+pub mod copy;
 mod destination;
 mod direct;
 mod entry;
@@ -42,9 +43,9 @@ pub mod selection;
 mod sequencer;
 mod store;
 mod task;
+mod trail_reader;
 mod writer;
 
-pub use change::{Change, ChangeReader};
 pub use checkpoint::StoredCheckpoint;
 pub use destination::{Destination, Traffic, Written};
 pub use direct::{Receipt, RowStream, Sequel, TableOffer, TakenOffer, offer_id};
@@ -60,5 +61,6 @@ pub use removal::{
 pub use round::Round;
 pub use store::{Claim, ErrorCodes, Store};
 pub use task::ApplyTask;
+pub use trail_reader::{BadRecord, TrailItem, TrailReader};
 
 type Result<T> = std::result::Result<T, highwater_connector::ConnectorError>;

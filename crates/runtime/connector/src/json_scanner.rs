@@ -132,20 +132,24 @@ impl<'a> JsonScanner<'a> {
     {
         match self.text() {
             Some(text) => Some(text.into()),
-            None => self.after("\"", Self::unescaped::<Buffer>).map(Into::into),
+            None => {
+                let mut text = Buffer::default();
+                self.unescape_into(&mut text).map(|()| text.into())
+            }
         }
     }
 
-    /// Reads the rest of a string after its opening quote.
-    fn unescaped<Buffer: Default + Write>(&mut self) -> Option<Buffer> {
-        let mut text = Buffer::default();
-        loop {
-            text.write_str(self.take(first_special(self.0.as_bytes())?)?).ok()?;
-            if self.expect("\"").is_some() {
-                return Some(text);
+    /// Consumes any string, and appends its content to `out`. After a failure, `out` may have a part of it.
+    pub fn unescape_into(&mut self, out: &mut impl Write) -> Option<()> {
+        self.after("\"", |rest| {
+            loop {
+                out.write_str(rest.take(first_special(rest.0.as_bytes())?)?).ok()?;
+                if rest.expect("\"").is_some() {
+                    return Some(());
+                }
+                out.write_char(rest.after("\\", Self::escaped_char)?).ok()?;
             }
-            text.write_char(self.after("\\", Self::escaped_char)?).ok()?;
-        }
+        })
     }
 
     /// Reads the rest of an escape sequence after its backslash.

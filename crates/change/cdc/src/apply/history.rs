@@ -1,6 +1,6 @@
 //! The columns that describe a change in an append-only history table.
 
-use super::{Cell, Images, SqlType, key_text};
+use super::{Cell, Rows, SqlType, key_text};
 use crate::decode::Operation;
 
 /// The columns that `write.mode=history` adds.
@@ -27,12 +27,12 @@ impl HistoryEntry {
     /// Describes a change. `key` has the indexes of the key columns in `names`.
     pub fn of<T: AsRef<str>>(
         operation: Operation,
-        images: &Images<'_, T>,
+        rows: &Rows<T>,
         names: &[String],
         key: &[usize],
     ) -> Self {
-        let before = images.before.as_deref();
-        let after = images.after.as_deref();
+        let before = rows.before.as_deref();
+        let after = rows.after.as_deref();
         let has_key = |row: &&[Cell<T>]| key.iter().all(|at| row[*at].text().is_some());
         let keyed_rows = before.filter(has_key).zip(after.filter(has_key));
         let rows_with_changed_key =

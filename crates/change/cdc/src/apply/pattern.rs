@@ -63,9 +63,18 @@ impl<'a> EnvelopeRows<'a> {
         self,
         row: impl Fn(&mut JsonScanner<'a>) -> Option<R>,
     ) -> Option<(Option<R>, Option<R>)> {
+        self.read_sides(|_, input| row(input))
+    }
+
+    /// Does what [`Self::read`] does, and also passes `row` whether it reads the new row.
+    #[inline(always)]
+    pub(crate) fn read_sides<R>(
+        self,
+        mut row: impl FnMut(bool, &mut JsonScanner<'a>) -> Option<R>,
+    ) -> Option<(Option<R>, Option<R>)> {
         let mut input = JsonScanner(self.0);
-        let before = input.after(BEFORE, |input| input.nullable(&row))?;
-        let after = input.after(AFTER, |input| input.nullable(&row))?;
+        let before = input.after(BEFORE, |input| input.nullable(|input| row(false, input)))?;
+        let after = input.after(AFTER, |input| input.nullable(|input| row(true, input)))?;
         (input.0.is_empty() && (before.is_some() || after.is_some())).then_some((before, after))
     }
 }

@@ -1,8 +1,6 @@
-//! Recognizes the records of a trail, and finds the descriptions of their tables.
+//! Recognizes the records of a trail.
 
-use std::collections::HashMap;
-
-use highwater_connector::{ConnectorError, SinkContext, TableDescription, TableKey, ValueFormat};
+use highwater_connector::ValueFormat;
 use serde_json::value::RawValue;
 
 use crate::decode::{ChangeEvent, key_columns};
@@ -36,31 +34,6 @@ pub fn row_id<'a>(event: &ChangeEvent<'a>) -> Option<&'a RawValue> {
 
 pub(crate) fn row_id_of(key: &[u8]) -> Option<&RawValue> {
     if key.starts_with(br#"{"ROWID":"#) { key_columns(key) } else { None }
-}
-
-/// A cache of the table descriptions in schema topics. Discard it when the source's generation
-/// changes, because table versions can start again.
-#[derive(Default)]
-pub struct Descriptions(HashMap<String, HashMap<TableKey, TableDescription>>);
-
-impl Descriptions {
-    /// Returns the descriptions in a schema topic. Reads the topic if `wanted` is not cached.
-    ///
-    /// # Errors
-    /// If the topic cannot be read.
-    pub async fn including(
-        &mut self,
-        context: &dyn SinkContext,
-        topic: &str,
-        wanted: Option<&TableKey>,
-    ) -> Result<&HashMap<TableKey, TableDescription>, ConnectorError> {
-        let cached = self.0.entry(topic.to_owned()).or_default();
-        if wanted.is_some_and(|key| !cached.contains_key(key)) {
-            let all = context.table_descriptions(topic).await?;
-            *cached = all.into_iter().map(|description| (description.key(), description)).collect();
-        }
-        Ok(cached)
-    }
 }
 
 #[cfg(test)]

@@ -6,10 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_keyed_sink::Defect;
 use highwater_keyed_sink::keyed::Field;
 use highwater_keyed_sink::keyed::layer::{CopiedTable, SavedState};
 use highwater_pipeline_traits::kind::OutlineMember;
+use highwater_sink_task::copy::Defect;
 
 use super::values::{Comparison, JoinColumn};
 use super::{Edge, Join, Node, ROOT};

@@ -11,11 +11,11 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use highwater_connector::LogRecord;
-use highwater_keyed_sink::Defect;
 use highwater_keyed_sink::keyed::layer::{Claimant, CopiedTable, LayerStatus, SavedState};
 use highwater_keyed_sink::keyed::{IdPage, KeyedStore, Space, Write};
 use highwater_pipeline_traits::kind::DocumentOutline;
 use highwater_sink_task::ReplacingRead;
+use highwater_sink_task::copy::Defect;
 use highwater_sink_task::selection::Selection;
 
 use super::Settings;

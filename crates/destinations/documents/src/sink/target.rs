@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_keyed_sink::keyed::KeyedStore;
 use highwater_keyed_sink::keyed::layer::{CopiedTable, SavedState};
-use highwater_keyed_sink::{CopyEvent, CopyState, Defect};
 use highwater_pipeline_traits::kind::DocumentOutline;
 use highwater_sink_task::KeptRows;
+use highwater_sink_task::copy::{CopyEvent, CopyState, Defect};
 use serde::{Deserialize, Serialize};
 
 use super::catalog::Catalog;

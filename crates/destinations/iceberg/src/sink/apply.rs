@@ -10,21 +10,15 @@ pub(super) mod inquiry;
 mod rebuild;
 mod removal;
 mod rename;
-pub(super) mod servicenow;
+mod servicenow;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_cdc::apply::{Descriptions, dialect_of, row_id};
-use highwater_cdc::decode::{ChangeEvent, Operation};
-use highwater_cdc::rules::shape::is_cascade_only;
-use highwater_connector::{
-    ConnectorError, Dialect, LogRecord, NO_CASCADE_HEADER, SinkContext, SinkRecord,
-    TableDescription, TableKey, schema_topic,
-};
-use highwater_keyed_sink::{Gap, TableEvent};
+use highwater_cdc::batch::{Gap, TableChange, TableEvent, TableVersion};
+use highwater_cdc::decode::Operation;
+use highwater_connector::{ConnectorError, Generation, LogRecord, SinkContext, SinkRecord};
 use highwater_sink_task::{Reporter, offer_id};
-use serde::Deserialize;
 use tokio::runtime::Handle;
 
 use self::cascade::{ParentRow, PendingCascades};
@@ -33,8 +27,7 @@ use self::rename::FormerCopy;
 use super::checkpoint::Defect;
 use super::errors::{Result, bad_record};
 use super::lake::Lake;
-use super::layout::{Layout, Rows};
-use super::mirror::Mirror;
+use super::mirror::{Mirror, Rows, cell_of};
 use crate::error::REJECTED;
 use crate::table::{SnapshotEnd, SweepScope};
 
@@ -43,9 +36,10 @@ pub(super) struct Applier {
     pub(super) lake: Lake,
     context: Arc<dyn SinkContext>,
     runtime: Handle,
-    descriptions: Descriptions,
+    /// The generation of the source to which the table ids and versions below belong.
+    generation: Option<Generation>,
     /// The layout of each table's last row.
-    layouts: BTreeMap<String, Arc<Layout>>,
+    layouts: BTreeMap<String, Arc<TableVersion>>,
     /// Parent rows whose foreign key actions have not run yet.
     waiting: Option<PendingCascades>,
     inquiry: SourceRequests,
@@ -60,26 +54,13 @@ pub(super) struct Applier {
 #[derive(Clone, Copy)]
 struct Change<'a> {
     record: &'a LogRecord,
-    event: &'a ChangeEvent<'a>,
+    event: &'a TableChange,
     table: &'a str,
 }
 
-/// The part of a record's value that names the kind of its source.
-#[derive(Deserialize)]
-struct EnvelopeOrigin {
-    source: SourceOrigin,
-}
-
-#[derive(Deserialize)]
-struct SourceOrigin {
-    connector: String,
-}
-
-impl Change<'_> {
-    fn dialect(self) -> Option<Dialect> {
-        let envelope: EnvelopeOrigin = serde_json::from_slice(self.record.value.as_ref()?).ok()?;
-        dialect_of(&envelope.source.connector)
-    }
+/// Returns false for a dropped table, and for one whose rows arrive under its parent's name.
+fn has_own_rows(table: &TableVersion) -> bool {
+    !table.described.identity.is_dropped && !table.described.columns.is_empty()
 }
 
 impl Applier {
@@ -93,7 +74,7 @@ impl Applier {
             lake,
             context,
             runtime,
-            descriptions: Descriptions::default(),
+            generation: None,
             layouts: BTreeMap::new(),
             waiting: None,
             inquiry: SourceRequests::default(),
@@ -103,21 +84,20 @@ impl Applier {
         }
     }
 
-    pub(super) fn forget_descriptions(&mut self) {
-        self.descriptions = Descriptions::default();
-        self.layouts.clear();
-        self.displaced.clear();
-        self.attached.clear();
-    }
+    pub(super) fn apply(&mut self, record: &LogRecord, event: &TableChange) -> Result<()> {
+        if self.generation.replace(event.generation()) != Some(event.generation()) {
+            self.layouts.clear();
+            self.displaced.clear();
+            self.attached.clear();
+        }
 
-    pub(super) fn apply(&mut self, record: &LogRecord, event: &ChangeEvent<'_>) -> Result<()> {
-        let change = event.qualified_table().map(|table| Change { record, event, table });
-        if !matches!(event.operation, Operation::Insert | Operation::Update | Operation::Delete) {
+        let change = event.table_name().map(|table| Change { record, event, table });
+        if !matches!(event.operation(), Operation::Insert | Operation::Update | Operation::Delete) {
             self.run_cascades()?;
         }
 
         self.lake.position = record.offset;
-        let meaning = TableEvent::of(event);
+        let meaning = event.event();
         if let Some(change) = change {
             // The empty snapshot of a former name must not empty the table that has kept the rows.
             if matches!(meaning, TableEvent::SnapshotBegin | TableEvent::SnapshotEnd)
@@ -129,7 +109,7 @@ impl Applier {
         }
 
         match (meaning, change) {
-            (TableEvent::Gap(gap), _) => self.follow_gap(gap, record, event, change),
+            (TableEvent::Gap(gap), _) => self.follow_gap(gap, record, change),
             (TableEvent::SchemaChange, None) => Ok(()),
             (_, None) => Err(bad_record("it names no table")),
             (TableEvent::SchemaChange, Some(change)) => self.alter(change),
@@ -144,14 +124,13 @@ impl Applier {
         &mut self,
         gap: Gap,
         record: &LogRecord,
-        event: &ChangeEvent<'_>,
         change: Option<Change<'_>>,
     ) -> Result<()> {
         match (gap, change) {
             // `copy_directly` acts on the record.
             (_, Some(_)) if offer_id(record).is_some() => Ok(()),
             // The snapshot that follows includes the effect of the replaced changes.
-            (Gap::NeedsSnapshot, _) if !Gap::is_direct_copy(event) => {
+            (Gap::NeedsSnapshot, _) => {
                 change.map_or(Ok(()), |change| self.hold_until_checked(change))
             }
             (Gap::MissingDefault, Some(change)) if !self.lake.settings.is_history => {
@@ -159,7 +138,7 @@ impl Applier {
             }
             _ => {
                 self.lake.counts.gaps += 1;
-                self.note_skipped(record, event.qualified_table());
+                self.note_skipped(record, change.map(|change| change.table));
                 Ok(())
             }
         }
@@ -224,36 +203,15 @@ impl Applier {
         }
     }
 
-    fn describe(
-        &mut self,
-        change: Change<'_>,
-        version: Option<u32>,
-    ) -> Result<Option<TableDescription>> {
-        let Some(version) = version else { return Ok(None) };
-        let key = TableKey { table: change.table.to_owned(), version };
-        let topic = schema_topic(&change.record.from.topic);
-        let known = self.descriptions.including(&*self.context, &topic, Some(&key));
-        Ok(self.runtime.block_on(known)?.get(&key).cloned())
-    }
-
-    fn layout_of_row(&mut self, change: Change<'_>) -> Result<Arc<Layout>> {
-        if servicenow::is_plain_record(change.record) {
-            return self.layout_of_plain_row(change);
+    fn layout_of_row(&mut self, change: Change<'_>) -> Result<Arc<TableVersion>> {
+        let layout = change.event.named_table().filter(|it| !it.described.columns.is_empty());
+        let layout =
+            layout.ok_or_else(|| bad_record("the schema topic describes no columns for it"))?;
+        let layout = Arc::clone(layout);
+        if self.layouts.get(change.table).is_some_and(|known| Arc::ptr_eq(known, &layout)) {
+            return Ok(layout);
         }
 
-        let version = change.event.hw.table_version;
-        let has_row_id = row_id(change.event).is_some();
-        if let Some(known) = self.layouts.get(change.table)
-            && Some(known.description.version) == version
-            && known.has_row_id == has_row_id
-        {
-            return Ok(Arc::clone(known));
-        }
-
-        let description = self.describe(change, version)?.filter(|found| !found.columns.is_empty());
-        let description = description
-            .ok_or_else(|| bad_record("the schema topic describes no columns for it"))?;
-        let layout = Arc::new(Layout::new(description, change.dialect(), has_row_id));
         self.note_late_start(change);
         let has_moved = self.has_moved_unannounced(change, &layout);
         self.register(change, &layout)?;
@@ -277,7 +235,7 @@ impl Applier {
     }
 
     /// Opens or creates the table for a source table that is known to exist.
-    fn register(&mut self, change: Change<'_>, layout: &Layout) -> Result<()> {
+    fn register(&mut self, change: Change<'_>, layout: &TableVersion) -> Result<()> {
         if let Some(former) = self.lake.take_over_copy(change.table) {
             self.layouts.remove(&former);
         }
@@ -298,7 +256,7 @@ impl Applier {
             let awaits_snapshot = entry.defects.contains_key(&Defect::Lost)
                 && self.lake.settings.choices.tables.contains_key(change.table)
                 && entry.snapshot_from.is_none()
-                && change.event.operation != Operation::SnapshotBegin
+                && change.event.operation() != Operation::SnapshotBegin
                 && !self.lake.settings.is_history;
             if error.code != REJECTED || !awaits_snapshot {
                 return Err(error);
@@ -325,7 +283,7 @@ impl Applier {
     fn admit(
         &mut self,
         change: Change<'_>,
-        layout: Option<&Arc<Layout>>,
+        layout: Option<&Arc<TableVersion>>,
     ) -> Result<Option<&mut Mirror>> {
         if let Some(layout) = layout {
             self.check_layout(change, layout)?;
@@ -335,7 +293,7 @@ impl Applier {
             return Ok(None);
         }
         if let Some(layout) = layout
-            && mirror.follow_layout(layout, change.event.hw.generation, change.record.offset)?
+            && mirror.follow_layout(layout, change.event.generation(), change.record.offset)?
         {
             // A snapshot that has delivered no row yet still supplies all values.
             let offset = mirror.empty_snapshot.map_or(change.record.offset, |begin| begin - 1);
@@ -346,14 +304,15 @@ impl Applier {
 
     fn write(&mut self, change: Change<'_>) -> Result<()> {
         let Change { record, event, .. } = change;
-        let layout = self.layout_of_row(change)?;
-        let rows = layout.read(event, &self.lake.settings.placeholder)?;
+        let (layout, rows) = if event.is_from_trail() {
+            (self.layout_of_row(change)?, event.rows(cell_of).map_err(bad_record)?)
+        } else {
+            self.read_plain_rows(change)?
+        };
         self.run_cascades_before(change, &layout)?;
-        let cascades = layout.cascades(&rows)
-            && record.headers.iter().all(|(name, _)| name != NO_CASCADE_HEADER);
+        let cascades = !event.cascaded_tables().is_empty();
         let parent = cascades.then(|| ParentRow::of(&layout, &rows, record.offset)).flatten();
-        let mirror =
-            if is_cascade_only(record) { None } else { self.admit(change, Some(&layout))? };
+        let mirror = if event.is_cascade_only { None } else { self.admit(change, Some(&layout))? };
         let written = mirror.map(|mirror| match mirror.checkpoint.is_history {
             true => mirror.append(Some(&layout), record, event, rows),
             false => mirror.write(&layout, event, rows),
@@ -368,14 +327,9 @@ impl Applier {
         if self.lake.mirrors.contains_key(change.table) {
             return Ok(());
         }
-        let description = self.describe(change, change.event.hw.table_version)?;
         let is_removed = self.lake.state.ledger.entry(change.table).is_removed;
-        match description
-            .filter(|found| !is_removed && !found.identity.is_dropped && !found.columns.is_empty())
-        {
-            Some(description) => {
-                self.register(change, &Layout::new(description, change.dialect(), false))
-            }
+        match change.event.named_table().filter(|table| !is_removed && has_own_rows(table)) {
+            Some(table) => self.register(change, table),
             None => self.lake.open(change.table, None),
         }
     }
@@ -404,7 +358,7 @@ impl Applier {
         }
 
         let Some(mirror) = self.admit(change, None)? else { return Ok(()) };
-        mirror.checkpoint.read_time_us = change.event.commit_time_us();
+        mirror.checkpoint.read_time_us = change.event.commit_time_us;
         // A first copy ends with this snapshot, while a barrier would wait for all tables.
         if mirror.checkpoint.is_copying && !mirror.checkpoint.needs_barrier {
             mirror.checkpoint.doubt = None;

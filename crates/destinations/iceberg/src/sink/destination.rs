@@ -5,11 +5,12 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use highwater_connector::{ConnectorError, TopicPartition};
-use highwater_sink_task::{Destination, Entry, Round, TakenOffer, Traffic, Written, offer_id};
+use highwater_sink_task::{
+    Destination, Entry, Round, TakenOffer, Traffic, TrailItem, Written, offer_id,
+};
 use tokio::sync::oneshot;
 
 use super::errors::{Result, interrupted};
-use super::reader::Item;
 use super::writer::Writer;
 use crate::settings::Settings;
 
@@ -68,7 +69,7 @@ impl LakeDestination {
     }
 
     /// Loads the table that a written entry announces, or leaves it to the trail.
-    async fn copy_directly(&mut self, entry: &Entry<Item>, is_open: bool) -> Result<()> {
+    async fn copy_directly(&mut self, entry: &Entry<TrailItem>, is_open: bool) -> Result<()> {
         let offer = match TakenOffer::of(entry, &self.connector) {
             TakenOffer::Open(offer) if is_open || !entry.is_boundary => TakenOffer::Closed(
                 offer.decline("the sink is within a source transaction".to_owned()),
@@ -78,24 +79,32 @@ impl LakeDestination {
 
         // The writer's thread outlives this call, and must then stop waiting for rows.
         let (_waiting, cancellation) = oneshot::channel();
-        let record = entry.record.clone();
+        let entry = entry.clone();
         self.has_loaded =
-            self.run(move |writer| writer.copy_directly(&record, offer, cancellation)).await?;
+            self.run(move |writer| writer.copy_directly(&entry, offer, cancellation)).await?;
         Ok(())
     }
 }
 
 #[async_trait]
 impl Destination for LakeDestination {
-    type Item = Item;
+    type Item = TrailItem;
 
     /// Gives a direct copy a batch of its own, so that its commit follows at once.
-    async fn prepare(&mut self, batch: &mut [Entry<Item>], _round: &mut Round) -> Result<usize> {
+    async fn prepare(
+        &mut self,
+        batch: &mut [Entry<TrailItem>],
+        _round: &mut Round,
+    ) -> Result<usize> {
         let first_offer = batch.iter().position(|entry| offer_id(&entry.record).is_some());
         Ok(first_offer.map_or(batch.len(), |at| at.max(1)))
     }
 
-    async fn write(&mut self, batch: &mut Vec<Entry<Item>>, round: &mut Round) -> Result<Written> {
+    async fn write(
+        &mut self,
+        batch: &mut Vec<Entry<TrailItem>>,
+        round: &mut Round,
+    ) -> Result<Written> {
         let entries = std::mem::take(batch);
         let outcome = self.run(|writer| writer.write(entries)).await?;
         *batch = outcome.entries;

@@ -11,6 +11,7 @@ mod rounds;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use highwater_cdc::batch::TableVersion;
 use highwater_connector::remedy::Action;
 use highwater_connector::{ConnectorError, Parent, advice};
 use highwater_sink_task::Rebuilds;
@@ -18,7 +19,6 @@ use highwater_sink_task::Rebuilds;
 use self::recovery::Stop;
 use super::checkpoint::{Checkpoint, Defect, Stored as _};
 use super::errors::{Result, other_cluster, taken};
-use super::layout::Layout;
 use super::ledger::LedgerEntry;
 use super::mirror::Mirror;
 use super::state::StateTable;
@@ -107,7 +107,7 @@ impl Lake {
     }
 
     /// Adds a table to [`Self::mirrors`]. A missing table is created if there is a layout for it.
-    pub(super) fn open(&mut self, source: &str, layout: Option<&Layout>) -> Result<()> {
+    pub(super) fn open(&mut self, source: &str, layout: Option<&TableVersion>) -> Result<()> {
         if self.mirrors.contains_key(source)
             || self.stopped.contains_key(source)
             || self.set_aside.contains(source)

@@ -201,7 +201,7 @@ impl LedgerEntry {
 
 #[cfg(test)]
 mod tests {
-    use highwater_keyed_sink::{CopyEvent, CopyState, short_histories};
+    use highwater_sink_task::copy::{CopyEvent, CopyState, short_histories};
 
     use super::*;
 

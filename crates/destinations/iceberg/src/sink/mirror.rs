@@ -1,9 +1,11 @@
 //! Writes the changes of one source table to its Iceberg table.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
-use highwater_cdc::apply::{HistoryEntry, PositionLost, join_keys, key_text};
-use highwater_cdc::decode::{ChangeEvent, Operation};
+use highwater_cdc::apply::{self, HistoryEntry, PositionLost, join_keys, key_text};
+use highwater_cdc::batch::{TableChange, TableVersion, TrailValue};
+use highwater_cdc::decode::Operation;
 use highwater_connector::remedy::{Action, Advice, DISCARDS};
 use highwater_connector::text::row_data;
 use highwater_connector::{ConnectorError, Generation, LogRecord, TableDescription, advice};
@@ -12,7 +14,6 @@ use highwater_sink_task::Rebuilds;
 use super::checkpoint::{Checkpoint, Defect, Stored as _};
 use super::errors::{Result, bad_record, partition_lost, position_lost};
 use super::evolve::{Plan, Planner, string_entry};
-use super::layout::{Cell, Layout, Rows};
 use super::ledger::LedgerEntry;
 use super::publication::{Publication, Standing};
 use super::status::Counts;
@@ -21,6 +22,14 @@ use crate::data::{Row, Value};
 use crate::format::{NewSpec, Schema, now_ms};
 use crate::settings::{STRING_COLUMNS, Settings, TRUNCATE_TIMES, UNFIT_VALUES, column_key};
 use crate::table::{COMPLETE, TableWriter};
+
+/// A value as text. That of a direct copy is owned if it had an escape sequence.
+pub(super) type Cell<'a> = apply::Cell<Cow<'a, str>>;
+pub(super) type Rows<'a> = apply::Rows<Cow<'a, str>>;
+
+pub(super) const fn cell_of(value: TrailValue<'_>) -> Cow<'_, str> {
+    Cow::Borrowed(value.text)
+}
 
 /// The end of a round.
 #[derive(Clone, Copy)]
@@ -54,7 +63,7 @@ pub(super) struct Mirror {
     /// Whether the table may have unchecked changes, as opposed to a snapshot's rows.
     has_streamed: bool,
     /// The source table's version that the schema matches.
-    layout: Option<Arc<Layout>>,
+    layout: Option<Arc<TableVersion>>,
     settings: Arc<Settings>,
     rebuilds: Arc<Rebuilds>,
     pub(super) counts: Counts,
@@ -116,7 +125,7 @@ impl Mirror {
         self.first_stamped.filter(|_| self.has_streamed)
     }
 
-    pub(super) fn plan(&self, layout: &Layout) -> Plan {
+    pub(super) fn plan(&self, layout: &TableVersion) -> Plan {
         Planner::new(layout, &self.writer.schema().fields, &self.checkpoint.mapping, &self.settings)
             .plan()
     }
@@ -129,7 +138,7 @@ impl Mirror {
     }
 
     /// Returns true if [`Self::follow_layout`] would remove rows before a snapshot has replaced them.
-    pub(super) fn loses_rows_to(&self, layout: &Arc<Layout>) -> bool {
+    pub(super) fn loses_rows_to(&self, layout: &Arc<TableVersion>) -> bool {
         let is_followed = self.layout.as_ref().is_some_and(|own| Arc::ptr_eq(own, layout));
         if is_followed || !self.checkpoint.has_rows {
             return false;
@@ -143,7 +152,7 @@ impl Mirror {
     /// Changes the schema to match `layout`. Returns true if the existing rows need a snapshot.
     pub(super) fn follow_layout(
         &mut self,
-        layout: &Arc<Layout>,
+        layout: &Arc<TableVersion>,
         generation: Generation,
         offset: i64,
     ) -> Result<bool> {
@@ -221,11 +230,11 @@ impl Mirror {
     /// Applies an insert, update, delete or snapshot row. A bad record changes nothing.
     pub(super) fn write(
         &mut self,
-        layout: &Layout,
-        event: &ChangeEvent<'_>,
+        layout: &TableVersion,
+        event: &TableChange,
         rows: Rows<'_>,
     ) -> Result<()> {
-        match (event.operation, rows.before, rows.after) {
+        match (event.operation(), rows.before, rows.after) {
             (Operation::Delete, Some(before), _) => {
                 let old = self.old_row(layout, before)?;
                 self.writer.delete(old)?;
@@ -242,7 +251,7 @@ impl Mirror {
                 self.writer.update(old, row)?;
             }
             (Operation::Insert | Operation::SnapshotRow, _, Some(after)) => {
-                let missing = if event.states.is_empty() { Value::Null } else { Value::Unchanged };
+                let missing = if event.lacks_values { Value::Unchanged } else { Value::Null };
                 let row = self.convert(layout, &after, &missing)?;
                 self.writer.insert(row)?;
             }
@@ -251,12 +260,12 @@ impl Mirror {
 
         self.checkpoint.has_rows = true;
         self.empty_snapshot = None;
-        self.has_streamed |= event.operation != Operation::SnapshotRow;
+        self.has_streamed |= event.operation() != Operation::SnapshotRow;
         Ok(())
     }
 
     /// Adds a row of a direct copy.
-    pub(super) fn load_row(&mut self, layout: &Layout, cells: &[Cell<'_>]) -> Result<()> {
+    pub(super) fn load_row(&mut self, layout: &TableVersion, cells: &[Cell<'_>]) -> Result<()> {
         let row = self.convert(layout, cells, &Value::Null)?;
         self.writer.load_row(&row)?;
 
@@ -268,21 +277,21 @@ impl Mirror {
     /// Appends a change to a history table. A truncate has no layout.
     pub(super) fn append(
         &mut self,
-        layout: Option<&Layout>,
+        layout: Option<&TableVersion>,
         record: &LogRecord,
-        event: &ChangeEvent<'_>,
-        mut rows: Rows<'_>,
+        event: &TableChange,
+        rows: Rows<'_>,
     ) -> Result<()> {
         let (names, key) =
             layout.map(|layout| (&layout.names[..], &layout.key[..])).unwrap_or_default();
-        let entry = HistoryEntry::of(event.operation, &rows.images(), names, key);
+        let entry = HistoryEntry::of(event.operation(), &rows, names, key);
         let mut row = match layout.zip(rows.after.or(rows.before)) {
             Some((layout, cells)) => self.convert(layout, &cells, &Value::Null)?,
             None => vec![Value::Null; self.checkpoint.mapping.columns.len()],
         };
         row.extend([
             Value::from(entry.operation),
-            event.commit_time_us().map_or(Value::Null, Value::Integer),
+            event.commit_time_us.map_or(Value::Null, Value::Integer),
             Value::Integer(record.from.partition.into()),
             Value::Integer(record.offset),
             entry.old_key.map_or(Value::Null, Value::from),
@@ -294,7 +303,7 @@ impl Mirror {
     }
 
     /// Converts the values by which a row is found: its key, or all of them.
-    fn old_row(&mut self, layout: &Layout, mut cells: Vec<Cell<'_>>) -> Result<Row> {
+    fn old_row(&mut self, layout: &TableVersion, mut cells: Vec<Cell<'_>>) -> Result<Row> {
         for (cell, column) in cells.iter_mut().zip(&layout.description.columns) {
             if !column.key && !layout.key.is_empty() {
                 *cell = Cell::Missing;
@@ -306,7 +315,12 @@ impl Mirror {
         self.convert(layout, &cells, &Value::Unchanged)
     }
 
-    fn convert(&mut self, layout: &Layout, cells: &[Cell<'_>], missing: &Value) -> Result<Row> {
+    fn convert(
+        &mut self,
+        layout: &TableVersion,
+        cells: &[Cell<'_>],
+        missing: &Value,
+    ) -> Result<Row> {
         let fields = &self.writer.schema().fields;
         let rules = self.settings.rules;
         let mut row = Vec::with_capacity(fields.len());
@@ -359,7 +373,13 @@ impl Mirror {
             && matches!(cell, Cell::Text(text) if text.contains(|it: char| it.is_ascii_digit()))
     }
 
-    fn remedy(&self, layout: &Layout, column: usize, cell: &Cell<'_>, unfit: Unfit) -> Advice {
+    fn remedy(
+        &self,
+        layout: &TableVersion,
+        column: usize,
+        cell: &Cell<'_>,
+        unfit: Unfit,
+    ) -> Advice {
         let entries =
             [&self.settings.string_columns[..], &[string_entry(layout, &layout.names[column])]]
                 .concat();

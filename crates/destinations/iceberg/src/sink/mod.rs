@@ -5,13 +5,14 @@
 //! the `ledger` in the `state` table. After any failure, a new writer reads from the ledger's
 //! offset, and each table skips the records that it has.
 //!
-//! `apply` decides the effect of a record, `layout` reads its rows, and `value` converts them.
+//! `reader` decodes a record, `apply` decides its effect, and `value` converts its rows.
 //! `mirror` writes one table, whose schema `evolve` plans. `lake` holds all of them. `publication`
 //! decides what readers see of a commit. `apply::direct` loads the rows of a direct copy.
 //!
 //! # Terms
 //!
 //! - The *copy* of a source table is the Iceberg table that receives its rows.
+//! - A *layout* is the version of a source table that a copy's schema follows.
 //! - A *defect* is a recorded reason why a copy may differ from its source table.
 //! - A *stamp* is a fingerprint of a source table. It changes with each migration that the source
 //!   connector only notices later.
@@ -25,7 +26,6 @@ mod destination;
 mod errors;
 mod evolve;
 mod lake;
-mod layout;
 mod ledger;
 mod mirror;
 mod origin;

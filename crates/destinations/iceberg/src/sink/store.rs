@@ -14,7 +14,7 @@ use super::apply::Applier;
 use super::destination::LakeDestination;
 use super::errors::{ERRORS, NOT_A_TRAIL, Result, interrupted, not_a_trail, stop};
 use super::lake::Lake;
-use super::reader::RawReader;
+use super::reader::LakeReader;
 use super::writer::{Writer, step_reporter};
 use crate::settings::Settings;
 use crate::table::ProgressHook;
@@ -93,7 +93,7 @@ fn claim(
 
 #[async_trait]
 impl Store for IcebergStore {
-    type Reader = RawReader;
+    type Reader = LakeReader;
     type Destination = LakeDestination;
 
     const ERRORS: ErrorCodes = ERRORS;
@@ -106,12 +106,12 @@ impl Store for IcebergStore {
         self.settings.selection.clone()
     }
 
-    async fn connect(&mut self, _context: &Arc<dyn SinkContext>) -> Result<RawReader> {
+    async fn connect(&mut self, context: &Arc<dyn SinkContext>) -> Result<LakeReader> {
         // This reports a wrong login even if the topic does not exist yet.
         let settings = Arc::clone(&self.settings);
         blocking(move || Ok(settings.target.connect()?.peek(&settings.state_table()).map(drop)?))
             .await?;
-        Ok(RawReader::default())
+        Ok(LakeReader::new(context, &self.settings.placeholder))
     }
 
     async fn claim(

@@ -2,23 +2,22 @@
 
 use std::time::Duration;
 
-use highwater_cdc::apply::{Applied, is_source_envelope};
-use highwater_cdc::decode::{ChangeEvent, Operation, hw_header, stated_format};
+use highwater_cdc::apply::Applied;
+use highwater_cdc::batch::{TableChange, TableEvent};
 use highwater_cdc::direct::note_progress;
-use highwater_connector::{ConnectorError, Hw, LogRecord, qualified_name};
-use highwater_sink_task::{Entry, Reporter, TakenOffer, Written};
+use highwater_connector::{ConnectorError, LogRecord};
+use highwater_sink_task::{BadRecord, Entry, Reporter, TakenOffer, TrailItem, Written};
 
+use super::apply::Applier;
 use super::apply::direct::{Cancellation, LoadedCopy};
 use super::apply::inquiry::BARRIER_WAIT;
-use super::apply::{Applier, servicenow};
 use super::errors::{RECORD, Result, bad_record, not_a_trail};
-use super::reader::Item;
 use super::status::publish;
 
 /// The result of writing a batch.
 pub(super) struct BatchOutcome {
     /// The entries that were written.
-    pub(super) entries: Vec<Entry<Item>>,
+    pub(super) entries: Vec<Entry<TrailItem>>,
     pub(super) written: Written,
     pub(super) has_snapshot_end: bool,
 }
@@ -65,27 +64,21 @@ impl Writer {
         }
     }
 
-    pub(super) fn write(&mut self, mut entries: Vec<Entry<Item>>) -> Result<BatchOutcome> {
+    pub(super) fn write(&mut self, mut entries: Vec<Entry<TrailItem>>) -> Result<BatchOutcome> {
         if let Some(first) = entries.first().filter(|_| !self.has_begun) {
             self.applier.lake.state.ledger.begin_at(first.record.offset);
             self.has_begun = true;
         }
 
         let mut has_snapshot_end = false;
-        for (at, Entry { record, hw, item, .. }) in entries.iter_mut().enumerate() {
-            if let Item::Apply { starts_generation } = *item {
-                if starts_generation {
-                    self.applier.forget_descriptions();
-                }
-                if let written @ Written::Until(_) =
-                    self.apply(record, hw, &mut has_snapshot_end)?
-                {
-                    self.applier.run_cascades()?;
-                    entries.truncate(at);
-                    return Ok(BatchOutcome { entries, written, has_snapshot_end });
-                }
+        for (at, entry) in entries.iter().enumerate() {
+            if let written @ Written::Until(_) = self.apply(entry)? {
+                self.applier.run_cascades()?;
+                entries.truncate(at);
+                return Ok(BatchOutcome { entries, written, has_snapshot_end });
             }
-            self.newest_timestamp = self.newest_timestamp.max(record.timestamp);
+            has_snapshot_end |= matches!(&entry.item, Some(Ok(change)) if change.event() == TableEvent::SnapshotEnd);
+            self.newest_timestamp = self.newest_timestamp.max(entry.record.timestamp);
         }
 
         self.applier.run_cascades()?;
@@ -98,65 +91,48 @@ impl Writer {
     /// for a commit.
     pub(super) fn copy_directly(
         &mut self,
-        record: &LogRecord,
+        entry: &Entry<TrailItem>,
         offer: TakenOffer,
         cancellation: Cancellation,
     ) -> Result<bool> {
-        self.loaded = self.applier.copy_directly(record, offer, cancellation)?;
+        self.loaded = match &entry.item {
+            Some(Ok(event)) => {
+                self.applier.copy_directly(&entry.record, event, offer, cancellation)?
+            }
+            // `apply` has reported a bad record.
+            _ => None,
+        };
         Ok(self.loaded.is_some())
     }
 
-    /// Applies a record. `hw` moves into the event and back, because the checkpoint needs it and a
-    /// copy would allocate.
-    fn apply(
-        &mut self,
-        record: &LogRecord,
-        hw: &mut Option<Hw>,
-        has_snapshot_end: &mut bool,
-    ) -> Result<Written> {
-        let LogRecord { from, offset, key, value, headers, .. } = record;
-        let not_a_trail_record = || {
-            not_a_trail(format!(
-                "the record at offset {offset} of {from} is not a trail record in the default format"
-            ))
-        };
-        let key = key.as_deref();
-        let value = value.as_deref();
-        let decoded = match hw.take() {
-            Some(hw) => ChangeEvent::decode_with(hw, *offset, key, value, headers),
-            // This reports why the header is unreadable.
-            None => ChangeEvent::decode(*offset, key, value, headers),
-        };
-        let mut event = match decoded {
-            Ok(event) => event,
-            Err(_) if !self.is_trail => return Err(not_a_trail_record()),
-            Err(error) => {
-                *hw = hw_header(headers);
-                self.applier.reject(record, None, bad_record(error.detail))?;
+    fn apply(&mut self, Entry { record, hw, item, .. }: &Entry<TrailItem>) -> Result<Written> {
+        let event = match item {
+            None => return Ok(Written::All),
+            Some(Ok(event)) if event.has_source_text() => event,
+            Some(Err(BadRecord::Unreadable(reason))) if self.is_trail => {
+                self.applier.reject(record, None, bad_record(reason))?;
                 return Ok(Written::All);
             }
+            Some(_) => {
+                let LogRecord { from, offset, .. } = record;
+                return Err(not_a_trail(format!(
+                    "the record at offset {offset} of {from} is not a trail record in the default format"
+                )));
+            }
         };
-        let is_default_format =
-            value.is_some_and(|it| is_source_envelope(stated_format(headers), it));
-        if is_default_format && event.server().is_none() && servicenow::is_plain_record(record) {
-            event.table = event.table.map(|table| qualified_name(servicenow::SCHEMA, &table));
-        } else if event.server() != Some(&from.topic) || !is_default_format {
-            return Err(not_a_trail_record());
-        }
 
         self.is_trail = true;
-        if let Err(error) = self.applier.apply(record, &event)
-            && let written @ Written::Until(_) = self.handle_failure(error, record, &event)?
+        if let Err(error) = self.applier.apply(record, event)
+            && let written @ Written::Until(_) = self.handle_failure(error, record, event)?
         {
             return Ok(written);
         }
         // The time of a snapshot's row says nothing about the other tables.
-        if let Some(time) = event.hw.commit_time_us.filter(|_| event.hw.lane.is_some()) {
+        if let Some(time) =
+            hw.as_ref().filter(|hw| hw.lane.is_some()).and_then(|hw| hw.commit_time_us)
+        {
             self.applier.lake.state.ledger.source_time_us = Some(time);
         }
-
-        *has_snapshot_end |= event.operation == Operation::SnapshotEnd;
-        *hw = Some(event.hw);
         Ok(Written::All)
     }
 
@@ -165,9 +141,9 @@ impl Writer {
         &mut self,
         mut error: ConnectorError,
         record: &LogRecord,
-        event: &ChangeEvent<'_>,
+        event: &TableChange,
     ) -> Result<Written> {
-        let table = event.qualified_table();
+        let table = event.table_name();
         if error.code == RECORD {
             let Err(rejection) = self.applier.reject(record, table, error) else {
                 return Ok(Written::All);

@@ -4,16 +4,14 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use highwater_cdc::Cell;
-use highwater_cdc::apply::{self, Images, Members, join_keys, key_text, reached_keys, runs_action};
-use highwater_cdc::debezium::destination::DEFAULT_PLACEHOLDER;
+use highwater_cdc::apply::{self, Rows, key_text};
+use highwater_cdc::batch::TableChange;
 use highwater_cdc::debezium::side::Transaction;
-use highwater_cdc::decode::{ChangeEvent, Operation, key_columns};
 use highwater_cdc::encode::Format;
 use highwater_cdc::rules::events::SimpleTable;
 use highwater_cdc::schema::{ColumnSchema, LogicalType, TableSchema};
+use highwater_connector::Hw;
 use highwater_connector::text::row_data;
-use highwater_connector::{CascadeColumn, Hw, TableDescription};
-use serde_json::value::RawValue;
 
 use super::added_field::SharedKey;
 use super::message_key::RecordKey;
@@ -64,7 +62,6 @@ pub(crate) struct TopicLayout {
     /// The topic's name in the cluster.
     pub(crate) target: Arc<str>,
     pub(crate) content: TopicContent,
-    pub(super) description: TableDescription,
     pub(super) names: Vec<String>,
     pub(super) key: Vec<usize>,
     /// The indexes of the columns that a row lacks only if the source hides them.
@@ -95,19 +92,17 @@ impl TopicLayout {
         }
     }
 
-    /// Reads the rows of an event, or returns the reason why they are invalid.
-    pub(crate) fn rows<'a>(&self, event: &ChangeEvent<'a>) -> Result<ChangedRows<'a>, String> {
-        let mut before = old_image(event).map(|image| self.row(image)).transpose()?;
-        let mut after = event.envelope.after.map(|image| self.row(image)).transpose()?;
-        if !event.states.is_empty() {
-            let images = Images { before: before.as_deref_mut(), after: after.as_deref_mut() };
-            images.remove_placeholders(&self.names, &event.states, DEFAULT_PLACEHOLDER);
+    /// Returns the rows of a change, or the reason why they are invalid.
+    pub(crate) fn rows<'a>(&self, change: &'a TableChange) -> Result<ChangedRows<'a>, String> {
+        let mut rows = change.rows(|value| Cow::Borrowed(value.text))?;
+        // Oracle's ROWID is no field of a record.
+        rows.truncate(self.names.len());
+        for row in rows.before.iter_mut().chain(&mut rows.after) {
+            self.convert_times(row);
         }
 
-        let is_key_changed = match (&mut before, &mut after) {
-            (Some(before), Some(after)) => join_keys(&self.key, before, after),
-            _ => false,
-        };
+        let is_key_changed = rows.join_keys(&self.key);
+        let Rows { before, after } = rows;
         if !before.iter().chain(&after).all(|row| self.has_valid_key(row)) {
             return Err("its key is missing or invalid".to_owned());
         }
@@ -117,23 +112,15 @@ impl TopicLayout {
         Ok(ChangedRows { before, after, is_key_changed, block: None, is_partial })
     }
 
-    fn row<'a>(&self, image: &'a RawValue) -> Result<TrailRow<'a>, String> {
-        let mut row = vec![apply::Cell::Missing; self.names.len()];
-        let mut next = 0;
-        for member in Members::of(image) {
-            let (name, cell) = member.map_err(|error| error.to_string())?;
-            // The members are usually in the order of the columns.
-            let at = (next..row.len()).chain(0..next).find(|at| self.names[*at] == name);
-            let at = at.ok_or_else(|| format!("column {name} is not described"))?;
-            row[at] = match (cell, &self.schema.columns()[at].logical_type) {
-                (apply::Cell::Text(text), LogicalType::TimeText(_)) => {
-                    apply::Cell::Text(iso_text(&text).into())
-                }
-                (cell, _) => cell,
-            };
-            next = at + 1;
+    /// Gives the times that are delivered as text the form of ISO 8601.
+    fn convert_times(&self, row: &mut TrailRow<'_>) {
+        for (cell, column) in row.iter_mut().zip(self.schema.columns()) {
+            if let (apply::Cell::Text(text), LogicalType::TimeText(_)) =
+                (cell, &column.logical_type)
+            {
+                *text = iso_text(text).into();
+            }
         }
-        Ok(row)
     }
 
     fn has_valid_key(&self, row: &TrailRow<'_>) -> bool {
@@ -220,29 +207,6 @@ impl TopicLayout {
             }
             _ => format!("a row of {table}"),
         }
-    }
-
-    /// Returns the tables that a change may have altered through foreign keys, without any record.
-    pub(crate) fn cascades(&self, rows: &ChangedRows<'_>) -> Vec<&str> {
-        let identity = &self.description.identity;
-        let Some(before) = &rows.before else { return Vec::new() };
-
-        let index_of = |column: &CascadeColumn| self.names.iter().position(|it| *it == column.name);
-        let keys = Vec::from_iter(&identity.cascades);
-        let direct = keys.iter().enumerate().filter(|(_, key)| {
-            Some(&key.parent_id) == identity.id.as_ref()
-                && runs_action(key, before, rows.after.as_deref(), index_of)
-        });
-        let reached = direct.flat_map(|(first, _)| reached_keys(&keys, first));
-        reached.map(|at| keys[at].table.as_str()).collect()
-    }
-}
-
-/// Returns the old row. An update that may have left a `where` can have only its key.
-fn old_image<'a>(event: &ChangeEvent<'a>) -> Option<&'a RawValue> {
-    match (event.operation, event.envelope.before, event.envelope.after) {
-        (Operation::Update, None, None) => event.key.and_then(key_columns),
-        (_, before, _) => before,
     }
 }
 

@@ -123,16 +123,19 @@ impl TopicEncoder {
 mod tests {
     use std::collections::BTreeMap;
 
+    use highwater_cdc::batch::{TableChange, TableVersion};
     use highwater_cdc::decode::ChangeEvent;
     use highwater_cdc::rules::events::MESSAGE_KEY;
     use highwater_cdc::schema::described_types::DescribedTypes;
     use highwater_connector::{Column, Dialect, LogRecord, TableDescription, TopicPartition};
+    use highwater_sink_task::Entry;
     use serde_json::Value;
 
     use super::*;
     use crate::settings::KafkaSinkSettings;
     use crate::settings::access::Caller;
     use crate::settings::keys::{FORMAT, MODE, SERVERS, SKIPPED, definition};
+    use crate::trail_change::TrailChange;
 
     fn lines() -> TableDescription {
         let columns = ["id", "order_id"].map(|name| Column {
@@ -192,9 +195,16 @@ mod tests {
         let names = vec!["order_id".to_owned()];
         layout.set_message_key(Ok(Some(OrderColumns { names, is_in_primary_key: false })));
 
-        let rows = layout.rows(&event).unwrap();
+        let table = Arc::new(TableVersion::new(lines(), None, false));
+        let mut entry = Entry::boundary(record.from.clone(), 1);
+        entry.item = Some(Ok(TableChange::of_table(&record, &event, Some(table), "")));
+        entry.hw = Some(event.hw);
+        entry.record = record.clone();
+
+        let change = TrailChange::of(&entry).unwrap();
+        let rows = layout.rows(&change).unwrap();
         let mut orders = Vec::new();
-        for outgoing in encoder.encode(&layout, &record, &event, &rows).await.unwrap() {
+        for outgoing in encoder.encode(&layout, &change, &rows).await.unwrap() {
             let key: Value = serde_json::from_slice(&outgoing.key.unwrap()).unwrap();
             orders.push(key["order_id"].as_i64().unwrap());
         }

@@ -1,6 +1,6 @@
 //! Encodes the changes of a trail as the records of per-table topics.
 //!
-//! `describe` builds a table's `layout`, which reads the trail's rows. `source_block` reads the rest
+//! `describe` builds a table's `layout`, which converts the trail's rows. `source_block` reads the rest
 //! of the envelope. The encoders of `highwater_cdc` then write the keys and values. `events` encodes
 //! what only `mode: events` has. `simple` writes the format of that name,
 //! and `message_key` replaces the keys. `added_field` extends keys and rows, and `side` encodes heartbeats and
@@ -42,6 +42,7 @@ use crate::error::{CODES, Result, invalid_setting};
 use crate::settings::keys::FORMAT;
 use crate::settings::{KafkaSinkSettings, PartFormat};
 use crate::state::TopicState;
+use crate::trail_change::TrailChange;
 
 /// The header with a record's id. A redelivered record has the same id.
 pub(crate) const ID_HEADER: &str = "hw.id";
@@ -55,6 +56,11 @@ type EncodeResult<T> = Result<T, DataError>;
 
 fn unfit(error: ValueError) -> DataError {
     DataError::unfit(error.to_string())
+}
+
+/// Returns the id of the record with the index `part` among those of one change.
+fn record_id(hw: &Hw, part: u32) -> String {
+    if part == 0 { hw.record_id_text() } else { Hw { part, ..hw.clone() }.record_id_text() }
 }
 
 /// Returns a converter that writes JSON without a schema, and keeps NULL.
@@ -148,13 +154,12 @@ impl TopicEncoder {
     pub(crate) async fn encode(
         &mut self,
         layout: &TopicLayout,
-        record: &LogRecord,
-        event: &ChangeEvent<'_>,
+        event: &TrailChange<'_>,
         rows: &ChangedRows<'_>,
     ) -> EncodeResult<Vec<OutgoingRecord>> {
         let records = match &layout.simple {
-            Some(table) => self.encode_simple(layout, table, record, event, rows).await?,
-            None => self.encode_change(layout, record, event, rows).await?,
+            Some(table) => self.encode_simple(layout, table, event, rows).await?,
+            None => self.encode_change(layout, event, rows).await?,
         };
         self.with_message_keys(layout, rows, records).await
     }
@@ -163,10 +168,10 @@ impl TopicEncoder {
     async fn encode_change(
         &mut self,
         layout: &TopicLayout,
-        record: &LogRecord,
-        event: &ChangeEvent<'_>,
+        event: &TrailChange<'_>,
         rows: &ChangedRows<'_>,
     ) -> EncodeResult<Vec<OutgoingRecord>> {
+        let record = event.record;
         let source = match (&record.value, self.format.modes) {
             (Some(value), Some(_)) => TrailSource::parse(value, self.format.source_fields),
             _ => Some(TrailSource::default()),
@@ -177,7 +182,7 @@ impl TopicEncoder {
             layout.cells(row, |column| if column.is_optional { Cell::Null } else { Cell::Absent })
         });
         let after = rows.after.as_ref().map(|row| layout.cells(row, |_| Cell::Unchanged));
-        let op = match (event.operation, before.as_deref(), after.as_deref()) {
+        let op = match (event.operation(), before.as_deref(), after.as_deref()) {
             (Operation::Insert, _, Some(row)) => Op::Create(row),
             (Operation::SnapshotRow, _, Some(row)) => Op::Read(row),
             (Operation::Update, before, Some(after)) => {
@@ -192,7 +197,7 @@ impl TopicEncoder {
             op,
             table: layout.schema_for(rows),
             row_id: None,
-            origin: source.origin(event.commit_time_us().unwrap_or_default()),
+            origin: source.origin(event.commit_time_us.unwrap_or_default()),
             source: &source,
             now_us: now_us(),
         };
@@ -231,12 +236,7 @@ impl TopicEncoder {
         }
 
         for (part, record) in (0..).zip(&mut records) {
-            let id = if part == 0 {
-                event.id.clone()
-            } else {
-                Hw { part, ..event.hw.clone() }.record_id_text()
-            };
-            record.headers.push((ID_HEADER.into(), id.into()));
+            record.headers.push((ID_HEADER.into(), record_id(event.hw, part).into()));
         }
         Ok(records)
     }

@@ -2,19 +2,19 @@
 //! bytes stay the same when a key column is widened.
 
 use highwater_cdc::Cell;
-use highwater_cdc::decode::{ChangeEvent, Operation};
+use highwater_cdc::decode::Operation;
 use highwater_cdc::rules::events::{FilterTransition, SimpleEvent, SimpleTable};
 use highwater_connect_data::DataError;
-use highwater_connector::{Hw, LogRecord, STATES_HEADER};
+use highwater_connector::STATES_HEADER;
 use highwater_kafka_client::OutgoingRecord;
 
 use super::layout::TrailRow;
-use super::{ChangedRows, EncodeResult, ID_HEADER, TopicEncoder, TopicLayout};
+use super::{ChangedRows, EncodeResult, ID_HEADER, TopicEncoder, TopicLayout, record_id};
+use crate::trail_change::TrailChange;
 
 /// Returns the id by which consumers drop duplicates. `part` is the event's index in its change.
-fn id_of(record: &LogRecord, event: &ChangeEvent<'_>, part: u32) -> String {
-    let id =
-        if part == 0 { event.id.clone() } else { Hw { part, ..event.hw.clone() }.record_id_text() };
+fn id_of(event: &TrailChange<'_>, part: u32) -> String {
+    let id = record_id(event.hw, part);
     // A change from the source's log has a unique position. It has a `lane` (an ordered stream of
     // that log) or `repeats_from_us`. A snapshot's row has neither.
     if event.hw.lane.is_some() || event.hw.repeats_from_us.is_some() {
@@ -22,7 +22,7 @@ fn id_of(record: &LogRecord, event: &ChangeEvent<'_>, part: u32) -> String {
     }
     // A restarted snapshot can give one position to two rows, so the trail's offset tells them
     // apart.
-    format!("{id}:{}", record.offset)
+    format!("{id}:{}", event.record.offset)
 }
 
 /// Returns the operation of each event that a change becomes, with the row that has its key.
@@ -46,13 +46,13 @@ impl TopicEncoder {
         &mut self,
         layout: &TopicLayout,
         table: &SimpleTable,
-        record: &LogRecord,
-        event: &ChangeEvent<'_>,
+        event: &TrailChange<'_>,
         rows: &ChangedRows<'_>,
     ) -> EncodeResult<Vec<OutgoingRecord>> {
         let is_events = self.settings.is_events;
-        let transition = FilterTransition::of(&record.headers);
-        let parts = parts(event.operation, rows, self.settings.splits_key_changes());
+        let transition = FilterTransition::of(&event.record.headers);
+        let envelope = event.envelope().map_err(|_| DataError::unfit("its envelope is invalid"))?;
+        let parts = parts(event.operation(), rows, self.settings.splits_key_changes());
 
         let mut records = Vec::with_capacity(1);
         for (part, (operation, row)) in (0..).zip(parts) {
@@ -63,15 +63,15 @@ impl TopicEncoder {
                 Some(row) => self.key(layout, &layout.cells(row, |_| Cell::Absent)).await?,
                 None => None,
             };
-            let id = id_of(record, event, part);
+            let id = id_of(event, part);
             let json = table
-                .write(&SimpleEvent { operation, transition, ..SimpleEvent::new(&id, event) })
+                .write(&SimpleEvent { operation, transition, ..SimpleEvent::new(&id, envelope) })
                 .map_err(|error| DataError::unfit(format!("it {error}")))?;
 
             let mut outgoing = self.record(layout, key.clone(), Some(json.into()));
             // `verify` learns from this header that a copy's row is partial.
-            if rows.is_partial() && !event.states.is_empty() {
-                outgoing.headers.push((STATES_HEADER.into(), event.states.encode().into()));
+            if rows.is_partial() && event.lacks_values {
+                outgoing.headers.push((STATES_HEADER.into(), envelope.states.encode().into()));
             }
             outgoing.headers.push((ID_HEADER.into(), id.into()));
             records.push(outgoing);

@@ -6,7 +6,6 @@ use std::sync::mpsc::sync_channel;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use highwater_keyed_sink::LOG_WHOLE_ROWS;
 use highwater_pipeline_traits::connector::Connector;
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::kind::{
@@ -14,6 +13,7 @@ use highwater_pipeline_traits::kind::{
 };
 use highwater_pipeline_traits::operator::Operator;
 use highwater_pipeline_traits::selection::qualified;
+use highwater_sink_task::copy::LOG_WHOLE_ROWS;
 use highwater_verify::{
     Cause, CopyOptions, Error, Listed, RowTarget, StreamedColumn, StreamedTarget, TableName,
 };

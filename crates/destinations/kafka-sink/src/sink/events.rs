@@ -8,13 +8,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_cdc::decode::ChangeEvent;
+use highwater_cdc::batch::{Gap, TableEvent};
 use highwater_cdc::rules::events::{FirstRows, is_event};
 use highwater_cdc::schema::{CHANGES_REPLACED, MERGED_HEADER};
 use highwater_cdc::source::CodedWarning;
 use highwater_connector::LogRecord;
 use highwater_kafka_client::OutgoingRecord;
-use highwater_keyed_sink::{Defect, Gap, TableEvent};
+use highwater_sink_task::copy::Defect;
 use tokio::time::Instant;
 
 use super::publisher::Publisher;
@@ -22,6 +22,7 @@ use crate::encode::TopicLayout;
 use crate::error::Result;
 use crate::missed::{MISSED_CHANGES, MissedChanges};
 use crate::state::StateKey;
+use crate::trail_change::TrailChange;
 
 const UNLOGGED_CASCADE: &str = "MYSQL_CASCADE_NOT_LOGGED";
 
@@ -110,13 +111,15 @@ impl EventState {
 impl Publisher {
     /// Returns false for a record that `mode: events` leaves out, and warns if the record is a gap.
     /// In any other mode, all records are admitted.
-    pub(super) fn admits_event(&mut self, record: &LogRecord, event: &ChangeEvent<'_>) -> bool {
-        let Some(events) = &mut self.events else { return true };
+    pub(super) fn admits_event(&mut self, change: &TrailChange<'_>) -> Result<bool> {
+        let Some(events) = &mut self.events else { return Ok(true) };
+        let record = change.record;
+        let event = change.envelope()?;
         let is_first_row =
             self.topics.settings.sends_first_rows && events.first_rows.admits(record, event);
         let is_wanted = is_first_row || is_event(record, event);
 
-        match TableEvent::of(event) {
+        Ok(match change.event() {
             // This gap only reports that existing rows have a new column's default, which is no
             // event.
             TableEvent::Gap(Gap::MissingDefault) => false,
@@ -142,7 +145,7 @@ impl Publisher {
             // It creates the topic, so that consumers can subscribe before the first change.
             TableEvent::SnapshotBegin => true,
             TableEvent::Row | TableEvent::Truncate | TableEvent::SchemaChange => is_wanted,
-        }
+        })
     }
 
     /// Applies a record that has no row to send: a truncate, a gap, a snapshot mark, a schema
@@ -150,15 +153,15 @@ impl Publisher {
     /// removed.
     pub(super) async fn apply_event_mark(
         &mut self,
-        record: &LogRecord,
-        event: &ChangeEvent<'_>,
+        event: &TrailChange<'_>,
         layout: Option<Arc<TopicLayout>>,
     ) -> Result<()> {
-        let kind = TableEvent::of(event);
+        let record = event.record;
+        let kind = event.event();
         let is_change = matches!(kind, TableEvent::Row | TableEvent::Truncate);
         let Some(layout) = layout else {
             if is_change {
-                self.note_loss(record, event.qualified_table(), Defect::SkippedChange);
+                self.note_loss(record, event.table_name(), Defect::SkippedChange);
             }
             return Ok(());
         };
@@ -170,14 +173,10 @@ impl Publisher {
                 && is_compacted
                 && let Some(events) = &mut self.events
             {
-                events.note_gap(
-                    record,
-                    event.qualified_table(),
-                    "a compacted topic takes no truncate",
-                );
+                events.note_gap(record, event.table_name(), "a compacted topic takes no truncate");
                 return Ok(());
             }
-            return self.send_change(record, event, &layout).await;
+            return self.send_change(event, &layout).await;
         }
 
         // A gap has no key either. A table's former name must not write to the renamed table's
@@ -186,7 +185,7 @@ impl Publisher {
             let is_sent = !layout.content.is_dropped
                 && !self.topics.is_former_name(&layout)
                 && !self.open(&layout).await?.remote.is_compacted;
-            return if is_sent { self.send_change(record, event, &layout).await } else { Ok(()) };
+            return if is_sent { self.send_change(event, &layout).await } else { Ok(()) };
         }
 
         // A snapshot's start creates the topic. Other records only reopen a topic that exists.

@@ -13,20 +13,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use highwater_cdc::apply::Applied;
-use highwater_cdc::decode::ChangeEvent;
+use highwater_cdc::batch::TableEvent;
 use highwater_connector::remedy::Advice;
 use highwater_connector::text::hide_row_data;
-use highwater_connector::{ConnectorError, ErrorKind, Fact, Hw, LogRecord, advice};
-use highwater_keyed_sink::{TableEvent, decode_entry};
-use highwater_sink_task::{Entry, rebuilds_of};
+use highwater_connector::{ConnectorError, ErrorKind, Fact, Hw, advice};
+use highwater_sink_task::{Entry, TrailItem, rebuilds_of};
 
-use super::TrailItem;
 use super::outbox::OutboxRole;
 use super::publisher::Publisher;
-use super::stops::decode_again;
 use crate::encode::TopicLayout;
 use crate::error::{CODES, Result, TOPIC_REJECTED};
 use crate::positions::TablePositions;
+use crate::trail_change::TrailChange;
 
 /// The name under which the outbox waits. Its partitions, former names and topics share one position,
 /// which keeps each aggregate in order.
@@ -36,9 +34,7 @@ const OUTBOX: &str = "outbox";
 #[derive(Clone)]
 struct TableHold {
     error: ConnectorError,
-    record: LogRecord,
-    /// The record's decoded position header.
-    hw: Hw,
+    entry: Entry<TrailItem>,
     /// `None` for the outbox, whose events name their topics.
     layout: Option<Arc<TopicLayout>>,
     /// Whether the record only waits for another table of its topic, such as its former name. Such
@@ -84,9 +80,10 @@ impl TableHolds {
     }
 
     /// Returns false for a record that was delivered, or that must wait.
-    pub(super) fn is_due(&self, event: &ChangeEvent<'_>, offset: i64) -> bool {
-        let table = event.qualified_table();
-        self.positions.is_due(table, offset) && !table.is_some_and(|table| self.contains(table))
+    pub(super) fn is_due(&self, event: &TrailChange<'_>) -> bool {
+        let table = event.table_name();
+        self.positions.is_due(table, event.record.offset)
+            && !table.is_some_and(|table| self.contains(table))
     }
 
     /// Returns false for an event of the outbox that was delivered, or that must wait.
@@ -137,38 +134,34 @@ impl TableHolds {
 
     fn insert(&mut self, table: String, mut hold: TableHold, connector: &str) {
         hold.error = hold.error.of(connector);
-        self.positions.hold(&table, hold.record.offset);
+        self.positions.hold(&table, hold.entry.record.offset);
         self.held.insert(table, hold);
     }
 }
 
 impl Publisher {
-    /// Holds the table of `record`, of which nothing has been sent.
+    /// Holds the table of `event`, of which nothing has been sent.
     pub(super) fn hold(
         &mut self,
-        record: &LogRecord,
-        hw: Hw,
+        event: &TrailChange<'_>,
         layout: &Arc<TopicLayout>,
         error: ConnectorError,
     ) {
         // `is_due` looks a hold up by the name in the record, so that name comes first.
-        let event = decode_again(record, &hw);
-        let table = event.as_ref().and_then(ChangeEvent::qualified_table);
-        let table = table.unwrap_or(&layout.content.table).to_owned();
+        let table = event.table_name().unwrap_or(&layout.content.table).to_owned();
 
         let is_queued = self.holds.has_topic(&layout.topic);
         let is_rival = self.collision(layout).is_some();
         let layout = Some(Arc::clone(layout));
-        let hold = TableHold { error, record: record.clone(), hw, layout, is_queued, is_rival };
+        let hold = TableHold { error, entry: event.entry.clone(), layout, is_queued, is_rival };
         self.holds.insert(table, hold, &self.topics.settings.connector);
     }
 
-    /// Holds all events of the outbox from `record` on. Returns the error instead if the sink writes
+    /// Holds all events of the outbox from `entry` on. Returns the error instead if the sink writes
     /// a transaction topic, with which no table may stop alone.
     pub(super) fn hold_outbox(
         &mut self,
-        record: &LogRecord,
-        hw: Hw,
+        entry: &Entry<TrailItem>,
         error: ConnectorError,
     ) -> Result<()> {
         if !self.side.allows_stops() {
@@ -176,8 +169,7 @@ impl Publisher {
         }
         let hold = TableHold {
             error,
-            record: record.clone(),
-            hw,
+            entry: entry.clone(),
             layout: None,
             is_queued: false,
             is_rival: false,
@@ -201,16 +193,15 @@ impl Publisher {
     /// Holds a table whose topic cannot be written now. Returns true if the record must not be applied.
     pub(super) async fn hold_if_refused(
         &mut self,
-        record: &LogRecord,
-        event: &ChangeEvent<'_>,
+        event: &TrailChange<'_>,
         layout: &Arc<TopicLayout>,
     ) -> Result<bool> {
         let error = match self.holds.of_topic(&layout.topic) {
             Some(earlier) => Some(earlier.error.clone()),
-            None if !layout.content.is_dropped => self.refusal(layout, &event.hw).await?,
+            None if !layout.content.is_dropped => self.refusal(layout, event.hw).await?,
             None if !self.topics.states().contains_key(&*layout.topic) => None,
             // Somebody else's topic has none of the dropped table's keys, so nothing has to wait.
-            None => match self.refusal(layout, &event.hw).await? {
+            None => match self.refusal(layout, event.hw).await? {
                 Some(error) if error.code == TOPIC_REJECTED => return Ok(true),
                 _ => None,
             },
@@ -220,7 +211,7 @@ impl Publisher {
         if !self.side.allows_stops() {
             return Err(error);
         }
-        self.hold(record, event.hw.clone(), layout, error);
+        self.hold(event, layout, error);
         Ok(true)
     }
 
@@ -235,12 +226,12 @@ impl Publisher {
             return Err(error);
         }
 
-        let Ok(event) = decode_entry(entry) else { return Err(error) };
-        if self.outbox_role(&entry.record, &event).await? == OutboxRole::Event {
-            return self.hold_outbox(&entry.record, event.hw.clone(), error);
+        let Ok(event) = TrailChange::of(entry) else { return Err(error) };
+        if self.outbox_role(&entry.record, event.envelope()?).await? == OutboxRole::Event {
+            return self.hold_outbox(entry, error);
         }
-        let Ok(Some(layout)) = self.layout(&entry.record, &event).await else { return Err(error) };
-        self.hold(&entry.record, event.hw.clone(), &layout, error);
+        let Ok(Some(layout)) = self.layout(&event).await else { return Err(error) };
+        self.hold(&event, &layout, error);
         Ok(())
     }
 
@@ -260,12 +251,11 @@ impl Publisher {
 
     /// Returns true if the held record could be delivered now. Sends nothing.
     async fn would_accept(&mut self, hold: &TableHold) -> Result<bool> {
-        let TableHold { record, hw, layout, .. } = hold;
-        let Some(layout) = layout else {
-            let Some(event) = decode_again(record, hw) else { return Ok(false) };
-            return self.would_publish(record, &event).await;
+        let Ok(event) = TrailChange::of(&hold.entry) else { return Ok(false) };
+        let Some(layout) = &hold.layout else {
+            return self.would_publish(event.record, event.envelope()?).await;
         };
-        if self.refusal(layout, hw).await?.is_some() {
+        if self.refusal(layout, event.hw).await?.is_some() {
             return Ok(false);
         }
 
@@ -273,9 +263,8 @@ impl Publisher {
         let Some(remote) = self.topics.cluster.describe(&layout.target).await? else {
             return Ok(true);
         };
-        let Some(event) = decode_again(record, hw) else { return Ok(false) };
         // A record that is not encoded can only have been held by its topic's refusal.
-        let is_encoded = match TableEvent::of(&event) {
+        let is_encoded = match event.event() {
             TableEvent::Row => true,
             // A copy of a table with a key removes the keys instead of sending the truncate.
             TableEvent::Truncate => self.topics.settings.is_log() || layout.content.key.is_empty(),
@@ -286,6 +275,6 @@ impl Publisher {
         }
 
         let Ok(rows) = layout.rows(&event) else { return Ok(false) };
-        Ok(self.encode(record, &event, layout, &rows, remote.max_record_bytes).await.is_ok())
+        Ok(self.encode(&event, layout, &rows, remote.max_record_bytes).await.is_ok())
     }
 }

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_cdc::ReadReason;
-use highwater_cdc::decode::ChangeEvent;
+use highwater_cdc::batch::TableEvent;
 use highwater_connector::LogRecord;
 use highwater_kafka_client::OutgoingRecord;
-use highwater_keyed_sink::{CopyEvent, Defect, TableEvent};
+use highwater_sink_task::copy::{CopyEvent, Defect};
 use highwater_sink_task::{Removal, ReplacingRead, Round, review};
 use tokio::time::timeout;
 
@@ -19,6 +19,7 @@ use crate::author::{AuthorLookup, SINK_HEADER};
 use crate::encode::TopicLayout;
 use crate::error::Result;
 use crate::state::TopicState;
+use crate::trail_change::TrailChange;
 
 /// The time between two checks of the open transaction's age during a search.
 const SEARCH_TICK: Duration = Duration::from_millis(200);
@@ -26,15 +27,14 @@ const SEARCH_TICK: Duration = Duration::from_millis(200);
 impl Publisher {
     pub(super) async fn apply_mark(
         &mut self,
-        record: &LogRecord,
-        event: &ChangeEvent<'_>,
+        event: &TrailChange<'_>,
         layout: Option<Arc<TopicLayout>>,
         round: &mut Round,
     ) -> Result<()> {
-        let kind = TableEvent::of(event);
+        let kind = event.event();
         // The table's topic may exist even if the record has no description.
         if let TableEvent::Gap(gap) = kind {
-            self.topics.note(event.qualified_table(), &CopyEvent::Gap(gap));
+            self.topics.note(event.table_name(), &CopyEvent::Gap(gap));
         }
 
         // The source empties a renamed table's former name, but a rule can keep the topic the same.
@@ -60,12 +60,12 @@ impl Publisher {
 
         let topic = self.open(&layout).await?;
         match kind {
-            TableEvent::SnapshotBegin => self.begin_snapshot(&topic, record, round).await,
-            TableEvent::SnapshotEnd => self.end_snapshot(&topic, record, round).await,
+            TableEvent::SnapshotBegin => self.begin_snapshot(&topic, event.record, round).await,
+            TableEvent::SnapshotEnd => self.end_snapshot(&topic, event.record, round).await,
             TableEvent::Truncate if has_key && !self.topics.settings.is_log() => {
                 self.truncate(&topic, round).await
             }
-            TableEvent::Truncate => self.send_change(record, event, &layout).await,
+            TableEvent::Truncate => self.send_change(event, &layout).await,
             // The topic may have been created just now.
             TableEvent::Gap(gap) => {
                 self.topics.note(Some(&content.table), &CopyEvent::Gap(gap));

@@ -26,11 +26,10 @@ mod upkeep;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use highwater_cdc::rules::events::outbox::message::TrailMessage;
-use highwater_connector::{Hw, Problem, SinkContext, SinkRecord, TopicPartition};
-use highwater_keyed_sink::{CopyEvent, Defect};
+use highwater_connector::{Problem, SinkContext, TopicPartition};
+use highwater_sink_task::copy::{CopyEvent, Defect};
 use highwater_sink_task::selection::Selection;
-use highwater_sink_task::{Claim, CommitPolicy, Decoded, ErrorCodes, Reader, Reporter, Store};
+use highwater_sink_task::{Claim, CommitPolicy, ErrorCodes, Reporter, Store, TrailReader};
 
 use self::events::EventState;
 use self::holds::TableHolds;
@@ -45,33 +44,6 @@ use crate::positions::TablePositions;
 use crate::settings::KafkaSinkSettings;
 use crate::settings::keys::{MODE, STATE_TOPIC};
 use crate::state::{SinkState, StateOwner};
-
-/// The start of an envelope that has no row.
-const MARK_START: &[u8] = br#"{"before":null,"after":null"#;
-
-#[derive(Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) enum TrailItem {
-    #[default]
-    Nothing,
-    Row,
-    /// A truncate, a snapshot mark, a gap or a schema change.
-    Mark,
-}
-
-/// Only classifies records. The publisher encodes them, because a record with its schema can be a
-/// hundred times as large as the one in the queue.
-pub(crate) struct TrailClassifier;
-
-impl Reader for TrailClassifier {
-    type Item = TrailItem;
-
-    async fn read(&mut self, record: &SinkRecord, _hw: Option<&Hw>) -> Result<Decoded<TrailItem>> {
-        // A message has no row either, but needs no batch of its own.
-        let is_mark = record.original.value.as_ref().is_some_and(|it| it.starts_with(MARK_START))
-            && TrailMessage::of(&record.original.headers).is_none();
-        Ok(Decoded::new(if is_mark { TrailItem::Mark } else { TrailItem::Row }))
-    }
-}
 
 pub(crate) struct KafkaStore {
     settings: Arc<KafkaSinkSettings>,
@@ -142,7 +114,7 @@ impl KafkaStore {
 
 #[async_trait]
 impl Store for KafkaStore {
-    type Reader = TrailClassifier;
+    type Reader = TrailReader;
     type Destination = Publisher;
 
     const ERRORS: ErrorCodes = CODES;
@@ -159,8 +131,8 @@ impl Store for KafkaStore {
         self.settings.selection.clone().showing_deleted_keys()
     }
 
-    async fn connect(&mut self, _context: &Arc<dyn SinkContext>) -> Result<TrailClassifier> {
-        TargetCluster::new(&self.settings).log_in().await.map(|()| TrailClassifier)
+    async fn connect(&mut self, context: &Arc<dyn SinkContext>) -> Result<TrailReader> {
+        TargetCluster::new(&self.settings).log_in().await.map(|()| TrailReader::new(context))
     }
 
     async fn claim(

@@ -27,6 +27,7 @@ use crate::error::{Result, bad_record};
 use crate::occupancy::is_highwaters;
 use crate::settings::route::target_of;
 use crate::settings::template::collision_key;
+use crate::trail_change::TrailChange;
 
 const SKIP_REMEDY: &str = "correct the key outbox, or set errors.tolerance=all to skip the event";
 
@@ -120,11 +121,9 @@ fn check_fit(record: &LogRecord, outgoing: &OutgoingRecord, topic: &RemoteTopic)
 
 impl Publisher {
     /// Publishes a record if it is an event of the outbox.
-    pub(super) async fn apply_outbox(
-        &mut self,
-        record: &LogRecord,
-        change: &ChangeEvent<'_>,
-    ) -> Result<OutboxOutcome> {
+    pub(super) async fn apply_outbox(&mut self, event: &TrailChange<'_>) -> Result<OutboxOutcome> {
+        let record = event.record;
+        let change = event.envelope()?;
         // An event that is not due was delivered by an earlier task, or waits with the held outbox.
         // The task that ends the hold reads it again.
         match self.outbox_role(record, change).await? {
@@ -138,7 +137,7 @@ impl Publisher {
                 self.transaction.stage(outgoing).await?;
                 self.rows += 1;
             }
-            EncodedEvent::Refused(error) => self.hold_outbox(record, change.hw.clone(), error)?,
+            EncodedEvent::Refused(error) => self.hold_outbox(event.entry, error)?,
             // No setting makes such a message an event, so a hold would never end. A message with an
             // invalid topic or size is a bad record like a row, because a setting can fix that.
             EncodedEvent::LeftOut(why) => {

@@ -5,41 +5,40 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use highwater_cdc::apply::Descriptions;
-use highwater_cdc::decode::{ChangeEvent, Operation};
-use highwater_cdc::rules::events::FilterTransition;
-use highwater_cdc::rules::shape::is_cascade_only;
+use highwater_cdc::batch::TableChange;
+use highwater_cdc::decode::Operation;
 use highwater_connect_data::DataError;
 use highwater_connector::remedy::TASK_RETRIES;
 use highwater_connector::{
-    ConnectorError, ErrorKind, Generation, LogRecord, NO_CASCADE_HEADER, SinkContext, SinkRecord,
+    ConnectorError, ErrorKind, Generation, LogRecord, SinkContext, SinkRecord, TableDescription,
     TopicPartition, advice,
 };
 use highwater_kafka_client::{OutgoingRecord, partition_of};
-use highwater_keyed_sink::{Defect, decode_entry, describe};
-use highwater_sink_task::{Destination, Entry, Reporter, Round, Traffic, Written, rebuilds_of};
+use highwater_sink_task::copy::Defect;
+use highwater_sink_task::{
+    Destination, Entry, Reporter, Round, Traffic, TrailItem, Written, rebuilds_of,
+};
 
 use super::events::EventState;
 use super::holds::TableHolds;
 use super::message_keys::KeyFinder;
 use super::outbox::{OutboxCache, OutboxOutcome};
 use super::side_topics::SideTopics;
+use super::status;
 use super::stops::{EncodeFailure, TableStop};
 use super::topics::{OpenTopic, TopicSet};
 use super::transaction::TargetTransaction;
 use super::upkeep::TopicUpkeep;
-use super::{TrailItem, status};
 use crate::cluster::MAX_MESSAGE_BYTES;
 use crate::encode::{ChangedRows, TopicEncoder, TopicLayout};
-use crate::error::{CODES, Result, bad_record, for_task};
+use crate::error::{CODES, Result, for_task};
 use crate::state::{CheckpointNotes, LogHistory, StateKey};
+use crate::trail_change::{TrailChange, is_mark, unreadable};
 
 /// The maximum size of a single-record batch, excluding the record's key, value and headers.
 const BATCH_OVERHEAD: usize = 61 + 26;
 /// The bytes allowed for each header in addition to its name and value.
 const HEADER_OVERHEAD: usize = 5;
-
-const SKIP_REMEDY: &str = "exclude the table, or set errors.tolerance=all to skip the record";
 
 /// The parts of a publisher that continue from the checkpoint's notes.
 pub(super) struct ResumedState {
@@ -71,17 +70,9 @@ pub(crate) struct Publisher {
     pub(super) encoder: Option<TopicEncoder>,
     /// The generation to which the cached versions belong.
     generation: Option<Generation>,
-    descriptions: Descriptions,
     key_finder: KeyFinder,
     /// The version of each table that was used last.
-    layouts: HashMap<String, (u32, Arc<TopicLayout>)>,
-}
-
-fn unreadable(record: &LogRecord, reason: &str) -> ConnectorError {
-    bad_record(
-        format!("the record at position {} cannot be delivered: {reason}", record.offset),
-        SKIP_REMEDY,
-    )
+    layouts: HashMap<String, (Arc<TableDescription>, Arc<TopicLayout>)>,
 }
 
 pub(super) fn wire_size(record: &OutgoingRecord) -> usize {
@@ -112,7 +103,7 @@ fn encoding_failure(encoder: &TopicEncoder, subject: &str, error: &DataError) ->
 /// Returns the number of entries to process at once. A mark (a record without a row) may have to
 /// commit, so it gets its own batch, and earlier transactions commit first.
 fn length_until_mark(batch: &[Entry<TrailItem>]) -> usize {
-    let Some(mark) = batch.iter().position(|entry| entry.item == TrailItem::Mark) else {
+    let Some(mark) = batch.iter().position(is_mark) else {
         return batch.len();
     };
     batch[..mark].iter().rposition(|entry| entry.is_boundary).map_or(mark.max(1), |at| at + 1)
@@ -157,87 +148,79 @@ impl Publisher {
             rejection: None,
             encoder: None,
             generation: None,
-            descriptions: Descriptions::default(),
             key_finder: KeyFinder::default(),
             layouts: HashMap::new(),
         }
     }
 
     async fn apply(&mut self, entry: &Entry<TrailItem>, round: &mut Round) -> Result<()> {
-        let record = &entry.record;
-        let event = decode_entry(entry).map_err(|reason| unreadable(record, &reason))?;
-        if !self.admits_event(record, &event) {
+        let event = &TrailChange::of(entry)?;
+        if !self.admits_event(event)? {
             return Ok(());
         }
 
         // The outbox has its own position, so it precedes the test of the table's.
         if self.topics.settings.outbox.is_some()
-            && Box::pin(self.apply_outbox(record, &event)).await? == OutboxOutcome::Handled
+            && Box::pin(self.apply_outbox(event)).await? == OutboxOutcome::Handled
         {
             return Ok(());
         }
-        if !self.holds.is_due(&event, record.offset) {
+        if !self.holds.is_due(event) {
             return Ok(());
         }
 
-        let layout = self.layout(record, &event).await?;
+        let layout = self.layout(event).await?;
         if let Some(layout) = &layout
             && (self.holds.has_topic(&layout.topic)
                 || !self.topics.is_open_for(layout)
                 || self.topics.is_unused(layout))
-            && Box::pin(self.hold_if_refused(record, &event, layout)).await?
+            && Box::pin(self.hold_if_refused(event, layout)).await?
         {
             return Ok(());
         }
 
-        match (entry.item, layout) {
-            (TrailItem::Mark, layout) if self.events.is_some() => {
-                Box::pin(self.apply_event_mark(record, &event, layout)).await
+        match layout {
+            layout if is_mark(entry) && self.events.is_some() => {
+                Box::pin(self.apply_event_mark(event, layout)).await
             }
-            (TrailItem::Mark, layout) => {
-                Box::pin(self.apply_mark(record, &event, layout, round)).await
-            }
-            (_, Some(layout)) if event.table_key().is_some() => {
-                self.send_change(record, &event, &layout).await
-            }
-            _ => Err(unreadable(record, "it has no row of a described table")),
+            layout if is_mark(entry) => Box::pin(self.apply_mark(event, layout, round)).await,
+            Some(layout) if event.has_rows() => self.send_change(event, &layout).await,
+            _ => Err(unreadable(event.record, "it has no row of a described table")),
         }
     }
 
     pub(super) async fn layout(
         &mut self,
-        record: &LogRecord,
-        event: &ChangeEvent<'_>,
+        event: &TrailChange<'_>,
     ) -> Result<Option<Arc<TopicLayout>>> {
-        if self.generation.replace(event.hw.generation) != Some(event.hw.generation) {
-            self.descriptions = Descriptions::default();
+        if self.generation.replace(event.generation()) != Some(event.generation()) {
             self.key_finder = KeyFinder::default();
             self.layouts.clear();
             self.encoder = None;
         }
 
-        let Some(table) = event.qualified_table() else { return Ok(None) };
-        if let Some((version, layout)) = self.layouts.get(table)
-            && event.hw.table_version == Some(*version)
+        let Some(table) = event.present_table() else { return Ok(None) };
+        let description = &table.described;
+        if let Some((described, layout)) = self.layouts.get(&description.table)
+            && Arc::ptr_eq(described, description)
         {
             return Ok(Some(Arc::clone(layout)));
         }
 
-        let found = describe(&mut self.descriptions, &*self.context, &self.trail.topic, event);
-        let Some(description) = Box::pin(found).await? else { return Ok(None) };
-        let version = description.version;
         let settings = &self.topics.settings;
         let message_key =
-            self.key_finder.find(&*self.context, &self.trail.topic, settings, &description);
+            self.key_finder.find(&*self.context, &self.trail.topic, settings, description);
         let message_key = Box::pin(message_key).await?;
 
-        let encoder = get_or_create_encoder(&mut self.encoder, &self.topics, record)?;
-        let layout = encoder.layout(&record.from.topic, event, description, self.topics.states());
-        let mut layout = layout?;
+        let encoder = get_or_create_encoder(&mut self.encoder, &self.topics, event.record)?;
+        let owned = TableDescription::clone(description);
+        let mut layout =
+            encoder.layout(&self.trail.topic, event.envelope()?, owned, self.topics.states())?;
         layout.set_message_key(message_key);
 
         let layout = Arc::new(layout);
-        self.layouts.insert(table.to_owned(), (version, Arc::clone(&layout)));
+        self.layouts
+            .insert(description.table.clone(), (Arc::clone(description), Arc::clone(&layout)));
         Ok(Some(layout))
     }
 
@@ -262,10 +245,10 @@ impl Publisher {
     /// Sends all records of one change, or none.
     pub(super) async fn send_change(
         &mut self,
-        record: &LogRecord,
-        event: &ChangeEvent<'_>,
+        event: &TrailChange<'_>,
         layout: &Arc<TopicLayout>,
     ) -> Result<()> {
+        let record = event.record;
         let table = &layout.content.table;
         let topic = self.open(layout).await?;
         if self.topics.is_unused(layout) {
@@ -279,25 +262,21 @@ impl Publisher {
             .rows(event)
             .map_err(|reason| unreadable(record, &format!("in {table}, {reason}")))?;
         // The source has run these actions even if the record turns out to be bad.
-        // An update that leaves a `where` lacks its new row, but is not a delete.
-        let exempting = [NO_CASCADE_HEADER, FilterTransition::HEADER];
-        if !record.headers.iter().any(|(name, _)| exempting.contains(&name.as_str())) {
-            for child in layout.cascades(&rows) {
-                self.note_loss(record, Some(child), Defect::UnloggedCascade);
-            }
+        for child in event.cascaded_tables() {
+            self.note_loss(record, Some(child), Defect::UnloggedCascade);
         }
-        let events = self.topics.settings.event_count(event.operation, rows.is_key_changed);
-        if events == 0 || is_cascade_only(record) || self.leaves_out(record, event, layout) {
+        let events = self.topics.settings.event_count(event.operation(), rows.is_key_changed);
+        if events == 0 || event.is_cascade_only || self.leaves_out(event, layout) {
             return Ok(());
         }
         let counts = self.side.count(event, layout, &mut rows, events);
 
         let limit = topic.remote.max_record_bytes;
-        let encoded = self.encode(record, event, layout, &rows, limit).await;
+        let encoded = self.encode(event, layout, &rows, limit).await;
         let records = match encoded {
             Ok(records) => records,
             Err(failure) => {
-                return Box::pin(self.stop_table(record, event.hw.clone(), &topic, failure)).await;
+                return Box::pin(self.stop_table(event, &topic, failure)).await;
             }
         };
 
@@ -305,7 +284,7 @@ impl Publisher {
             Box::pin(self.continue_transaction(counts)).await?;
         }
         for mut record in records {
-            if matches!(event.operation, Operation::Truncate | Operation::Gap)
+            if matches!(event.operation(), Operation::Truncate | Operation::Gap)
                 && self.topics.settings.is_log()
             {
                 // Each partition's consumer must know which of its records precede a truncate or a gap.
@@ -341,15 +320,14 @@ impl Publisher {
     /// Returns the records of one change, each of at most `limit` bytes.
     pub(super) async fn encode(
         &mut self,
-        record: &LogRecord,
-        event: &ChangeEvent<'_>,
+        event: &TrailChange<'_>,
         layout: &TopicLayout,
         rows: &ChangedRows<'_>,
         limit: usize,
     ) -> Result<Vec<OutgoingRecord>, EncodeFailure> {
-        let encoder = get_or_create_encoder(&mut self.encoder, &self.topics, record)
+        let encoder = get_or_create_encoder(&mut self.encoder, &self.topics, event.record)
             .map_err(EncodeFailure::Other)?;
-        let encoded = encoder.encode(layout, record, event, rows).await;
+        let encoded = encoder.encode(layout, event, rows).await;
         let records = match encoded {
             Ok(records) => records,
             Err(error) => return Err(encoding_failure(encoder, &layout.subject(rows), &error)),
@@ -375,8 +353,7 @@ impl Publisher {
         {
             return self.hold_rejected(entry, error).await;
         }
-        let event = decode_entry(entry).ok();
-        let table = event.as_ref().and_then(ChangeEvent::qualified_table);
+        let table = entry.item.iter().flatten().find_map(TableChange::table_name);
         self.note_loss(&entry.record, table, Defect::SkippedChange);
         Ok(())
     }
@@ -408,7 +385,7 @@ impl Publisher {
             if entry.follows_skip {
                 self.note_loss(&entry.record, None, Defect::SkippedChange);
             }
-            if entry.item != TrailItem::Nothing
+            if entry.item.is_some()
                 && let Err(error) = self.apply(entry, round).await
             {
                 if error.kind != ErrorKind::Data {

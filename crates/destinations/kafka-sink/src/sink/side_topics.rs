@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_cdc::debezium::side::{self, Transaction};
-use highwater_cdc::decode::{ChangeEvent, Operation};
+use highwater_cdc::decode::Operation;
 use highwater_cdc::task::now_us;
 use highwater_connector::SchemaAndValue;
 use highwater_kafka_client::{OutgoingRecord, partition_of};
@@ -23,6 +23,7 @@ use crate::error::{Result, invalid_setting};
 use crate::occupancy::reject_highwaters;
 use crate::settings::KafkaSinkSettings;
 use crate::settings::debezium::{SIDE_TOPIC_SETTINGS, SideTopicNames};
+use crate::trail_change::TrailChange;
 
 pub(super) struct SideTopics {
     pub(super) names: SideTopicNames,
@@ -65,13 +66,13 @@ impl SideTopics {
     /// counts are not kept yet, because the encoding can still fail.
     pub(super) fn count(
         &self,
-        event: &ChangeEvent<'_>,
+        event: &TrailChange<'_>,
         layout: &TopicLayout,
         rows: &mut ChangedRows<'_>,
         event_count: u64,
     ) -> Option<Transaction> {
         let is_change = matches!(
-            event.operation,
+            event.operation(),
             Operation::Insert | Operation::Update | Operation::Delete | Operation::Truncate
         );
         // Only a record from the source's log has a lane.
@@ -79,10 +80,10 @@ impl SideTopics {
             return None;
         }
 
-        let id = layout.transaction_id(&event.hw);
+        let id = layout.transaction_id(event.hw);
         let mut counts = match &self.open {
             Some(open) if open.id == id => open.clone(),
-            _ => Transaction::new(id, event.commit_time_us().unwrap_or_default()),
+            _ => Transaction::new(id, event.commit_time_us.unwrap_or_default()),
         };
         rows.join_transaction(&mut counts, &layout.content.table, event_count);
         Some(counts)

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use highwater_cdc::source::warning_code::{COPY_INCOMPLETE, NEEDS_REVIEW, TABLE_STOPPED};
 use highwater_connector::text::hide_row_data;
 use highwater_connector::{Fact, name_parts, qualified_name};
-use highwater_keyed_sink::{CopyStatus, Defect, REQUEST_SNAPSHOT};
+use highwater_sink_task::copy::{CopyStatus, Defect, REQUEST_SNAPSHOT};
 use highwater_sink_task::{Reporter, rebuilds_of};
 
 use super::holds::TableHolds;

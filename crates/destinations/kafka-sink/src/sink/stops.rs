@@ -14,10 +14,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_cdc::decode::ChangeEvent;
-use highwater_connector::{ConnectorError, ErrorKind, Hw, LogRecord, SinkContext, SinkRecord};
-use highwater_keyed_sink::Defect;
-use highwater_sink_task::rebuilds_of;
+use highwater_connector::{ConnectorError, ErrorKind, SinkContext, SinkRecord};
+use highwater_sink_task::copy::Defect;
+use highwater_sink_task::{Entry, TrailItem, rebuilds_of};
 use tokio::time::timeout;
 
 use super::publisher::Publisher;
@@ -25,6 +24,7 @@ use super::topics::OpenTopic;
 use crate::encode::{ChangedRows, TopicLayout};
 use crate::error::{Result, bad_record};
 use crate::state::TopicState;
+use crate::trail_change::TrailChange;
 
 /// The time in which the source must say whether it can read tables again.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -45,8 +45,7 @@ pub(super) struct TableStop {
     /// The error and its remedy.
     pub(super) cause: String,
     /// The latest change of the rejected row.
-    record: LogRecord,
-    hw: Hw,
+    entry: Entry<TrailItem>,
     layout: Arc<TopicLayout>,
 }
 
@@ -57,25 +56,17 @@ async fn can_read_again(context: &dyn SinkContext, trail: &str) -> bool {
     matches!(answer, Ok(Ok(Some(barrier))) if barrier.replaces_rows)
 }
 
-/// Decodes a record that was kept for a later test.
-pub(super) fn decode_again<'a>(record: &'a LogRecord, hw: &Hw) -> Option<ChangeEvent<'a>> {
-    let LogRecord { offset, key, value, headers, .. } = record;
-    ChangeEvent::decode_with(hw.clone(), *offset, key.as_deref(), value.as_deref(), headers).ok()
-}
-
 impl Publisher {
     /// Returns true if the change's table is stopped. Keeps a later change of the rejected row,
     /// which may have corrected it.
     pub(super) fn leaves_out(
         &mut self,
-        record: &LogRecord,
-        event: &ChangeEvent<'_>,
+        event: &TrailChange<'_>,
         layout: &Arc<TopicLayout>,
     ) -> bool {
         let Some(stop) = self.stops.get_mut(&*layout.topic) else { return false };
-        if stop.record.key == record.key {
-            stop.record.clone_from(record);
-            stop.hw.clone_from(&event.hw);
+        if stop.entry.record.key == event.record.key {
+            stop.entry.clone_from(event.entry);
             stop.layout = Arc::clone(layout);
         }
         true
@@ -102,8 +93,7 @@ impl Publisher {
     /// table. Another failure holds the table here, if a table may stop alone.
     pub(super) async fn stop_table(
         &mut self,
-        record: &LogRecord,
-        hw: Hw,
+        event: &TrailChange<'_>,
         topic: &OpenTopic,
         failure: EncodeFailure,
     ) -> Result<()> {
@@ -119,7 +109,8 @@ impl Publisher {
                 }
 
                 // The report succeeds if `errors.tolerance` skips the record.
-                let reported = self.context.report(&SinkRecord::raw(record.clone()), error).await;
+                let reported =
+                    self.context.report(&SinkRecord::raw(event.record.clone()), error).await;
                 let Err(error) = reported else {
                     self.topics
                         .note_defect(Some(&topic.layout.content.table), Defect::SkippedChange);
@@ -143,7 +134,7 @@ impl Publisher {
             // repeat them, so the table is held instead.
             EncodeFailure::Other(error) if !self.transaction.has_sent() => return Err(error),
             EncodeFailure::Schema(error) | EncodeFailure::Other(error) => {
-                self.hold(record, hw, &topic.layout, error);
+                self.hold(event, &topic.layout, error);
                 return Ok(());
             }
         };
@@ -157,12 +148,12 @@ impl Publisher {
             if error.kind == ErrorKind::Data {
                 return Err(error);
             }
-            self.hold(record, hw, &topic.layout, error);
+            self.hold(event, &topic.layout, error);
             return Ok(());
         }
 
         let layout = Arc::clone(&topic.layout);
-        let stop = TableStop { cause, record: record.clone(), hw, layout };
+        let stop = TableStop { cause, entry: event.entry.clone(), layout };
         self.stops.insert(topic.remote.name.clone(), stop);
         self.topics.edit(&topic.remote.name, TopicState::stop);
         Ok(())
@@ -192,15 +183,15 @@ impl Publisher {
     /// Returns false if the topic is gone or the row was deleted, because the cause is then gone
     /// too.
     async fn is_rejected(&mut self, stop: &TableStop) -> Result<bool> {
-        let TableStop { record, hw, layout, .. } = stop;
+        let TableStop { entry, layout, .. } = stop;
         let Some(remote) = self.topics.cluster.describe(&layout.topic).await? else {
             return Ok(false);
         };
 
-        let Some(event) = decode_again(record, hw) else { return Ok(false) };
+        let Ok(event) = TrailChange::of(entry) else { return Ok(false) };
         let Some(row) = layout.rows(&event).ok().and_then(ChangedRows::into_new_row) else {
             return Ok(false);
         };
-        Ok(self.encode(record, &event, layout, &row, remote.max_record_bytes).await.is_err())
+        Ok(self.encode(&event, layout, &row, remote.max_record_bytes).await.is_err())
     }
 }

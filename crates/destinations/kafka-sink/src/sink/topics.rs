@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use highwater_connector::{ConnectorError, Generation};
 use highwater_kafka_client::OutgoingRecord;
-use highwater_keyed_sink::{CopyEvent, Defect};
+use highwater_sink_task::copy::{CopyEvent, Defect};
 
 use crate::author::AuthorLookup;
 use crate::cluster::{RemoteTopic, TargetCluster, TopicRights};

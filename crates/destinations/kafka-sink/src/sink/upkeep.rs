@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_keyed_sink::{CopyEvent, Defect, Rereads};
 use highwater_sink_task::Round;
+use highwater_sink_task::copy::{CopyEvent, Defect, Rereads};
 use tokio::time::Instant;
 
 use super::publisher::Publisher;

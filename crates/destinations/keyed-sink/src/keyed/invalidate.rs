@@ -13,17 +13,18 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use highwater_cdc::apply::{Applied, Descriptions};
-use highwater_cdc::decode::{ChangeEvent, Operation};
-use highwater_cdc::rules::shape::is_cascade_only;
+use highwater_cdc::apply::Applied;
+use highwater_cdc::batch::{TableChange, TableEvent, TableVersion};
+use highwater_cdc::decode::Operation;
 use highwater_cdc::source::warning_code;
 use highwater_connector::{
-    Generation, LogRecord, NO_CASCADE_HEADER, RebuildLedger, RebuildStore, SinkContext,
-    TableDescription, TopicPartition, schema_topic,
+    RebuildLedger, RebuildStore, SinkContext, TableDescription, TopicPartition, schema_topic,
 };
+use highwater_sink_task::copy::CopyStatus;
 use highwater_sink_task::selection::Selection;
 use highwater_sink_task::{
-    Claim, CommitPolicy, Destination, Entry, ErrorCodes, Reporter, Round, Store, Traffic, Written,
+    Claim, CommitPolicy, Destination, Entry, ErrorCodes, Reporter, Round, Store, Traffic,
+    TrailItem, TrailReader, Written,
 };
 use sha2::{Digest as _, Sha256};
 
@@ -32,10 +33,8 @@ use super::pattern::Resemblance;
 use super::placement::NO_KEY;
 use super::report::facts_with_stops;
 use super::upkeep::Upkeep;
-use super::{Cache, EntryKind, IdFormat, IdPage, RecordMarker, one_trail};
+use super::{Cache, IdFormat, IdPage, one_trail};
 use crate::Result;
-use crate::event::{TableEvent, decode_entry, describe};
-use crate::status::CopyStatus;
 
 /// The most records in a batch, and the most keys that one request deletes.
 const BATCH_RECORDS: usize = 10_000;
@@ -62,7 +61,7 @@ impl<C: Cache> InvalidatingSink<C> {
 
 #[async_trait]
 impl<C: Cache> Store for InvalidatingSink<C> {
-    type Reader = RecordMarker;
+    type Reader = TrailReader;
     type Destination = Invalidator<C>;
 
     const ERRORS: ErrorCodes = C::ERRORS;
@@ -79,8 +78,8 @@ impl<C: Cache> Store for InvalidatingSink<C> {
         self.selection.clone()
     }
 
-    async fn connect(&mut self, _context: &Arc<dyn SinkContext>) -> Result<RecordMarker> {
-        self.cache.clone().server_id().await.map(|_| RecordMarker)
+    async fn connect(&mut self, context: &Arc<dyn SinkContext>) -> Result<TrailReader> {
+        self.cache.clone().server_id().await.map(|_| TrailReader::new(context))
     }
 
     async fn claim(
@@ -96,8 +95,6 @@ impl<C: Cache> Store for InvalidatingSink<C> {
             context: Arc::clone(context),
             reporter,
             selection: self.selection.clone(),
-            descriptions: Descriptions::default(),
-            generation: None,
             tables: HashMap::new(),
             stops: BTreeMap::new(),
             ambiguous_keys: BTreeMap::new(),
@@ -147,10 +144,6 @@ pub struct Invalidator<C> {
     context: Arc<dyn SinkContext>,
     reporter: Reporter,
     selection: Selection,
-    descriptions: Descriptions,
-    /// The generation to which the cached descriptions belong. It changes when the source's offset
-    /// is reset or moved, after which the cache is not trusted.
-    generation: Option<Generation>,
     /// The version of each table's last row, by its name in the source.
     tables: HashMap<String, CachedTable>,
     /// The reason for each table whose keys cannot be deleted.
@@ -198,11 +191,11 @@ impl<C: Cache> Invalidator<C> {
     /// requires that.
     async fn follow_version(
         &mut self,
-        description: TableDescription,
+        table: &TableVersion,
         outdated: &mut Outdated,
     ) -> Result<()> {
-        let source = description.table.clone();
-        let layout = Layout::new(self.copy_name(&source), description);
+        let source = table.description.table.clone();
+        let layout = Layout::new(self.copy_name(&source), Arc::clone(&table.described));
         // The earlier versions are fetched only if the present name has no template.
         let mut ids = self.ids_of(&layout, &[]);
         if ids == Ok(None) {
@@ -226,33 +219,18 @@ impl<C: Cache> Invalidator<C> {
 
     /// Adds the keys that a record outdates. If they are unknown, it adds their table, or else all
     /// tables.
-    async fn add_record(
-        &mut self,
-        entry: &Entry<EntryKind>,
-        outdated: &mut Outdated,
-    ) -> Result<()> {
-        // An unreadable record may have changed any row. Deleting too much is harmless, so it is no
-        // error.
-        let Ok(event) = decode_entry(entry) else {
-            outdated.has_all_tables = true;
-            return Ok(());
-        };
-        if self.generation.replace(event.hw.generation) != Some(event.hw.generation) {
-            self.descriptions = Descriptions::default();
-            self.tables.clear();
-        }
-
-        let keys = match TableEvent::of(&event) {
+    async fn add_record(&mut self, change: &TableChange, outdated: &mut Outdated) -> Result<()> {
+        let keys = match change.event() {
             // The snapshot's end causes the sweep.
             TableEvent::SnapshotBegin => AffectedKeys::Known,
-            TableEvent::Row => self.add_row(&entry.record, &event, outdated).await?,
+            TableEvent::Row => self.add_row(change, outdated).await?,
             _ => AffectedKeys::Unknown,
         };
         if keys == AffectedKeys::Known {
             return Ok(());
         }
 
-        match event.qualified_table() {
+        match change.table_name() {
             Some(table) => {
                 outdated.tables.insert(table.to_owned());
             }
@@ -264,30 +242,26 @@ impl<C: Cache> Invalidator<C> {
     /// Adds the old and the new key of a change.
     async fn add_row(
         &mut self,
-        record: &LogRecord,
-        event: &ChangeEvent<'_>,
+        change: &TableChange,
         outdated: &mut Outdated,
     ) -> Result<AffectedKeys> {
-        let Some((source, version)) = event.table_key() else { return Ok(AffectedKeys::Unknown) };
-        if self.tables.get(source).is_none_or(|it| it.layout.description.version != version) {
-            let found = describe(&mut self.descriptions, &*self.context, &self.trail.topic, event);
-            let Some(description) = Box::pin(found).await? else {
-                return Ok(AffectedKeys::Unknown);
-            };
-            Box::pin(self.follow_version(description, outdated)).await?;
+        let Some(table) = change.present_table().filter(|_| change.has_rows()) else {
+            return Ok(AffectedKeys::Unknown);
+        };
+        let source = &table.description.table;
+        if self.tables.get(source).is_none_or(|known| !known.layout.is_of(table)) {
+            Box::pin(self.follow_version(table, outdated)).await?;
         }
         let Some(CachedTable { layout, ids }) = self.tables.get(source) else {
             return Ok(AffectedKeys::Unknown);
         };
-        let Ok(rows) = layout.rows(event) else { return Ok(AffectedKeys::Unknown) };
+        let Ok(rows) = layout.rows(change) else { return Ok(AffectedKeys::Unknown) };
 
         // A foreign key's action can change the rows of other tables without any record.
-        if record.headers.iter().all(|(name, _)| name != NO_CASCADE_HEADER) {
-            outdated.tables.extend(layout.cascades(&rows).into_iter().map(str::to_owned));
-        }
+        outdated.tables.extend(change.cascaded_tables().into_iter().map(str::to_owned));
         let Some(ids) = ids else { return Ok(AffectedKeys::Known) };
         // Such a record only reports foreign key actions. Its own row is not selected.
-        if is_cascade_only(record) {
+        if change.is_cascade_only {
             return Ok(AffectedKeys::Known);
         }
 
@@ -296,7 +270,7 @@ impl<C: Cache> Invalidator<C> {
             // An application may build its keys with or without Highwater's escaping.
             outdated.ids.extend([ids.id(&key), ids.unescaped_id(&key)]);
         }
-        self.rows += u64::from(event.operation != Operation::SnapshotRow);
+        self.rows += u64::from(change.operation() != Operation::SnapshotRow);
         Ok(AffectedKeys::Known)
     }
 
@@ -438,7 +412,7 @@ fn ledger_of(context: &dyn SinkContext) -> Option<&dyn RebuildStore> {
 
 #[async_trait]
 impl<C: Cache> Destination for Invalidator<C> {
-    type Item = EntryKind;
+    type Item = TrailItem;
 
     async fn recover(&mut self) -> Result<()> {
         if let Some(ledger) = ledger_of(&*self.context) {
@@ -454,7 +428,7 @@ impl<C: Cache> Destination for Invalidator<C> {
 
     async fn write(
         &mut self,
-        batch: &mut Vec<Entry<EntryKind>>,
+        batch: &mut Vec<Entry<TrailItem>>,
         _round: &mut Round,
     ) -> Result<Written> {
         let had_stops = !self.stops.is_empty();
@@ -462,8 +436,12 @@ impl<C: Cache> Destination for Invalidator<C> {
         for entry in batch.iter() {
             // The worker has skipped a bad record, whose table is unknown.
             outdated.has_all_tables |= entry.follows_skip;
-            if entry.item == EntryKind::Record {
-                self.add_record(entry, &mut outdated).await?;
+            match &entry.item {
+                Some(Ok(change)) => self.add_record(change, &mut outdated).await?,
+                // An unreadable record may have changed any row. Deleting too much is harmless, so it
+                // is no error.
+                Some(Err(_)) => outdated.has_all_tables = true,
+                None => {}
             }
         }
 

@@ -60,12 +60,14 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use highwater_cdc::apply::Applied;
+use highwater_cdc::batch::Gap;
 use highwater_connector::{
-    ConfigKey, ConnectorError, ErrorKind, Hw, Importance, KeyType, SinkContext, SinkOffsets,
-    SinkRecord, TopicPartition,
+    ConfigKey, ConnectorError, ErrorKind, Importance, KeyType, SinkContext, SinkOffsets,
+    TopicPartition,
 };
+use highwater_sink_task::copy::CopyEvent;
 use highwater_sink_task::selection::Selection;
-use highwater_sink_task::{Claim, CommitPolicy, Decoded, ErrorCodes, Reader, Reporter, Store};
+use highwater_sink_task::{Claim, CommitPolicy, ErrorCodes, Reporter, Store, TrailReader};
 
 pub use self::document::fields_of;
 pub use self::ids::{Alphabet, IdFormat};
@@ -80,8 +82,6 @@ pub use self::store::{
 pub use self::template::Template;
 use self::writer::KeyedWriter;
 use crate::Result;
-use crate::event::Gap;
-use crate::state::CopyEvent;
 
 /// A setting that the sink's definition must have. Without it, the sink receives no repairs.
 pub const WRITE_MODE: ConfigKey = ConfigKey::new(
@@ -173,7 +173,7 @@ impl<S: KeyedStore> KeyedSink<S> {
 
 #[async_trait]
 impl<S: KeyedStore> Store for KeyedSink<S> {
-    type Reader = RecordMarker;
+    type Reader = TrailReader;
     type Destination = KeyedWriter<S>;
 
     const ERRORS: ErrorCodes = S::ERRORS;
@@ -190,8 +190,8 @@ impl<S: KeyedStore> Store for KeyedSink<S> {
         self.selection.clone()
     }
 
-    async fn connect(&mut self, _context: &Arc<dyn SinkContext>) -> Result<RecordMarker> {
-        self.store.clone().state().await.map(|_| RecordMarker)
+    async fn connect(&mut self, context: &Arc<dyn SinkContext>) -> Result<TrailReader> {
+        self.store.clone().state().await.map(|_| TrailReader::new(context))
     }
 
     fn note_group_offsets(&mut self, offsets: &SinkOffsets) {
@@ -269,26 +269,4 @@ async fn is_beyond_retention(
     let Some(last) = applied.last_record else { return Ok(false) };
     // Time 0 finds the oldest record. An empty trail gives `None`, and counts as not truncated.
     Ok(context.record_time(trail, 0).await? > Some(last.timestamp))
-}
-
-/// Tells records from the entries that only move the checkpoint. The writer decodes them, because
-/// an event borrows from its record.
-pub struct RecordMarker;
-
-/// The result of [`RecordMarker`].
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum EntryKind {
-    /// The entry only moves the checkpoint.
-    #[default]
-    CheckpointOnly,
-    /// The entry has a record to apply.
-    Record,
-}
-
-impl Reader for RecordMarker {
-    type Item = EntryKind;
-
-    async fn read(&mut self, _record: &SinkRecord, _hw: Option<&Hw>) -> Result<Decoded<EntryKind>> {
-        Ok(Decoded::new(EntryKind::Record))
-    }
 }

@@ -10,10 +10,11 @@
 
 use std::collections::HashMap;
 
+use highwater_sink_task::copy::CopyEvent;
+
 use super::document::{Members, document_of};
 use super::postponed::OUTDATED_ROW;
 use super::{Field, Write};
-use crate::state::CopyEvent;
 
 /// A new row.
 pub(super) enum PendingRow {

@@ -8,12 +8,13 @@
 //! again. A copy is *placed* once its state has an instance. The records of a *stopped* table are left out,
 //! while the other tables continue. Applying `LACKS_ROWS` to a copy makes the sink request a snapshot of it.
 
+use highwater_cdc::batch::Gap;
+use highwater_sink_task::copy::CopyEvent;
+
 use super::layout::Layout;
 use super::writer::KeyedWriter;
 use super::{Address, Field, FieldType, KeyedStore, Opened, Table};
 use crate::Result;
-use crate::event::Gap;
-use crate::state::CopyEvent;
 
 pub(super) const NO_KEY: &str = "it has no key; give it a primary key";
 

@@ -6,10 +6,11 @@
 
 use std::collections::BTreeMap;
 
+use highwater_sink_task::copy::{CopyEvent, Defect};
+
 use super::writer::KeyedWriter;
 use super::{KeyedStore, Space, Write};
 use crate::Result;
-use crate::state::{CopyEvent, Defect};
 
 /// The copy has an outdated document, which only a snapshot replaces. Unlike a migration, this
 /// defect can keep returning, so the pause between its snapshots grows.

@@ -11,10 +11,10 @@
 //! A *defect* is a recorded reason why a copy may differ from its table. Applying `REPLACED` to a
 //! copy records one, which makes the sink request a snapshot of it.
 
-use std::collections::HashMap;
-
+use highwater_cdc::batch::{DescriptionsByKey, Gap};
 use highwater_cdc::schema::SchemaChange;
-use highwater_connector::{TableDescription, TableIdentity, TableKey, schema_topic};
+use highwater_connector::{TableDescription, TableIdentity, schema_topic};
+use highwater_sink_task::copy::{CopyEvent, CopyState};
 
 use super::layout::Layout;
 use super::saved::CopiedTable;
@@ -22,8 +22,6 @@ use super::tables::REPLACED;
 use super::writer::KeyedWriter;
 use super::{KeyedStore, Opened, Table};
 use crate::Result;
-use crate::event::Gap;
-use crate::state::{CopyEvent, CopyState};
 
 impl<S: KeyedStore> KeyedWriter<S> {
     /// Returns the name from which a copy's address is derived. That is its former name if only
@@ -107,7 +105,8 @@ impl<S: KeyedStore> KeyedWriter<S> {
 
         // After the store has lost its state, only the source's descriptions know the former names.
         let topic = schema_topic(&self.trail.topic);
-        let all = self.descriptions.including(&*self.context, &topic, None).await?;
+        let all =
+            self.descriptions.including(&*self.context, &topic, &next.description.key()).await?;
         let described = former_names(all, identity);
 
         // The names that the table's present copies use come before the described ones.
@@ -199,7 +198,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
 
 /// Returns the names of a table's earlier versions, newest first, except those that another table
 /// has had.
-fn former_names(all: &HashMap<TableKey, TableDescription>, table: &TableIdentity) -> Vec<String> {
+fn former_names(all: &DescriptionsByKey, table: &TableIdentity) -> Vec<String> {
     let mut versions: Vec<_> = all.values().filter(|it| it.identity.id == table.id).collect();
     versions.retain(|version| {
         version.identity.revision < table.revision

@@ -11,14 +11,13 @@ use highwater_cdc::PENDING_CASCADES_FACT;
 use highwater_cdc::source::warning_code;
 use highwater_connector::remedy::{Action, Advice, DISCARDS};
 use highwater_connector::{Fact, advice};
+use highwater_sink_task::copy::{CopyStatus, Defect};
 use highwater_sink_task::rebuilds_of;
 use serde_json::json;
 
 use super::KeyedStore;
 use super::saved::CopiedTable;
 use super::writer::KeyedWriter;
-use crate::state::Defect;
-use crate::status::CopyStatus;
 
 const STOP_REMEDY: &str =
     "once the cause is fixed, the table resumes by itself; or leave it out with `exclude_tables`";

@@ -7,17 +7,17 @@
 
 use std::collections::BTreeMap;
 
+use highwater_cdc::batch::Gap;
 use highwater_cdc::schema::SchemaChange;
 use highwater_connector::{Column, TableDescription};
 use highwater_sink_task::StoredCheckpoint;
+use highwater_sink_task::copy::{CopyEvent, CopyState, Defect};
 use serde::{Deserialize, Serialize};
 
 use super::layout::Layout;
 use super::rejected::RejectedRows;
 use super::rewrite::Rewrite;
 use super::{Address, Table};
-use crate::event::Gap;
-use crate::state::{CopyEvent, CopyState, Defect};
 
 const VERSION: u32 = 1;
 

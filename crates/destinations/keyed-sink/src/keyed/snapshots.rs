@@ -10,6 +10,7 @@
 //! snapshots.
 
 use highwater_connector::LogRecord;
+use highwater_sink_task::copy::CopyEvent;
 use highwater_sink_task::{KeptRows, Removal, ReplacingRead, review};
 
 use super::rejected::RejectedRows;
@@ -17,7 +18,6 @@ use super::saved::CopiedTable;
 use super::writer::KeyedWriter;
 use super::{IdPage, KeyedStore, Space, Table};
 use crate::Result;
-use crate::state::CopyEvent;
 
 /// The action for each id of a list.
 #[derive(Clone, Copy)]

@@ -11,17 +11,16 @@
 
 use std::sync::Arc;
 
-use highwater_cdc::decode::ChangeEvent;
+use highwater_cdc::batch::{TableChange, TableEvent, TableVersion};
 use highwater_cdc::schema::{SchemaAction, SchemaChange};
-use highwater_connector::{TableDescription, TableKey, schema_topic};
+use highwater_connector::TableDescription;
+use highwater_sink_task::copy::{CopyEvent, Defect};
 
 use super::KeyedStore;
 use super::layout::Layout;
 use super::saved::CopiedTable;
 use super::writer::KeyedWriter;
 use crate::Result;
-use crate::event::{TableEvent, describe};
-use crate::state::{CopyEvent, Defect};
 
 pub(super) const REPLACED: CopyEvent = CopyEvent::Damaged(Defect::Replaced);
 
@@ -30,7 +29,8 @@ impl<S: KeyedStore> KeyedWriter<S> {
         self.selection.copy_name(source).unwrap_or_else(|| source.to_owned())
     }
 
-    pub(super) fn layout_of(&self, description: TableDescription) -> Layout {
+    pub(super) fn layout_of(&self, description: impl Into<Arc<TableDescription>>) -> Layout {
+        let description = description.into();
         Layout::new(self.copy_name(&description.table), description)
     }
 
@@ -39,24 +39,26 @@ impl<S: KeyedStore> KeyedWriter<S> {
         self.layouts.retain(|_, layout| layout.name != name);
     }
 
-    /// Returns the layout that an event names, or `None` if no description has its columns.
-    async fn described_layout(&mut self, event: &ChangeEvent<'_>) -> Result<Option<Layout>> {
-        let found = describe(&mut self.descriptions, &*self.context, &self.trail.topic, event);
-        Ok(found.await?.filter(|it| !it.columns.is_empty()).map(|it| self.layout_of(it)))
+    /// Returns the layout of a version, or `None` if its description has no columns.
+    fn described_layout(&self, table: &TableVersion) -> Option<Layout> {
+        let has_columns = !table.described.columns.is_empty();
+        has_columns.then(|| self.layout_of(Arc::clone(&table.described)))
     }
 
     /// Returns the layout of a row, which its copy then follows.
     pub(super) async fn layout_of_row(
         &mut self,
-        event: &ChangeEvent<'_>,
+        change: &TableChange,
     ) -> Result<Option<Arc<Layout>>> {
-        let Some((source, version)) = event.table_key() else { return Ok(None) };
-        if let Some(known) = self.layouts.get(source).filter(|it| it.description.version == version)
-        {
+        let Some(table) = change.present_table().filter(|_| change.has_rows()) else {
+            return Ok(None);
+        };
+        let source = &table.description.table;
+        if let Some(known) = self.layouts.get(source).filter(|known| known.is_of(table)) {
             return Ok(Some(Arc::clone(known)));
         }
 
-        let Some(layout) = Box::pin(self.described_layout(event)).await? else { return Ok(None) };
+        let Some(layout) = self.described_layout(table) else { return Ok(None) };
         Box::pin(self.follow(&layout)).await?;
         // A layer is a store that joins rows to documents. It must know the columns of the next rows.
         if let Some(layer) = self.store.layer() {
@@ -64,19 +66,16 @@ impl<S: KeyedStore> KeyedWriter<S> {
         }
 
         let layout = Arc::new(layout);
-        self.layouts.insert(source.to_owned(), Arc::clone(&layout));
+        self.layouts.insert(source.clone(), Arc::clone(&layout));
         Ok(Some(layout))
     }
 
     /// Creates or updates the copy that a mark affects, and returns its name. Returns `None` if the
     /// mark must be ignored, as for a stopped table.
-    pub(super) async fn copy_of_mark(
-        &mut self,
-        kind: TableEvent,
-        event: &ChangeEvent<'_>,
-    ) -> Result<Option<String>> {
-        let Some(source) = event.qualified_table() else { return Ok(None) };
-        let layout = self.described_layout(event).await?;
+    pub(super) async fn copy_of_mark(&mut self, mark: &TableChange) -> Result<Option<String>> {
+        let Some(source) = mark.table_name() else { return Ok(None) };
+        let kind = mark.event();
+        let layout = mark.present_table().and_then(|table| self.described_layout(table));
 
         if let Some(layout) = &layout {
             match kind {
@@ -147,7 +146,11 @@ impl<S: KeyedStore> KeyedWriter<S> {
     }
 
     /// Applies a `ddl` record.
-    pub(super) async fn alter(&mut self, change: &SchemaChange) -> Result<()> {
+    pub(super) async fn alter(
+        &mut self,
+        record: &TableChange,
+        change: &SchemaChange,
+    ) -> Result<()> {
         self.note_removed_partition(change);
         if change.columns.is_empty() {
             // A change without columns is that of a partition whose rows arrive under the name of
@@ -156,7 +159,8 @@ impl<S: KeyedStore> KeyedWriter<S> {
             return self.remove_where(|it| id.is_some() && it.id == *id).await;
         }
 
-        let description = self.description_after(change).await?;
+        let stored = record.description_after(&*self.context, &self.trail.topic).await?;
+        let description = stored.unwrap_or_else(|| change.description());
         if change.actions.contains(&SchemaAction::TableDropped) {
             // Another table takes this one's place: its copy from an online schema change (rebuilt),
             // or one that already has its name (displaced). The documents stay until that is read.
@@ -191,15 +195,6 @@ impl<S: KeyedStore> KeyedWriter<S> {
                 self.state.note(Some(source), &REPLACED);
             }
         }
-    }
-
-    /// Returns the table's new description. If the source has not stored it yet, it is derived from
-    /// the record.
-    async fn description_after(&mut self, change: &SchemaChange) -> Result<TableDescription> {
-        let key = TableKey { table: change.table.clone(), version: change.version };
-        let topic = schema_topic(&self.trail.topic);
-        let known = self.descriptions.including(&*self.context, &topic, Some(&key)).await?;
-        Ok(known.get(&key).cloned().unwrap_or_else(|| change.description()))
     }
 
     /// Removes the matching copies from the store and from the state.

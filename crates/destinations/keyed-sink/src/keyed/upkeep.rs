@@ -11,14 +11,13 @@ use std::time::Duration;
 use highwater_cdc::schema::is_excluded;
 use highwater_connector::{TableDescription, schema_topic};
 use highwater_sink_task::Traffic;
+use highwater_sink_task::copy::{Defect, Rereads};
 use tokio::time::Instant;
 
 use super::KeyedStore;
 use super::leftovers::Leftovers;
 use super::writer::KeyedWriter;
 use crate::Result;
-use crate::reread::Rereads;
-use crate::state::Defect;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 

@@ -13,28 +13,28 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use highwater_cdc::apply::{Cell, Descriptions};
-use highwater_cdc::decode::{ChangeEvent, Operation};
-use highwater_cdc::repair;
-use highwater_cdc::rules::shape::is_cascade_only;
+use highwater_cdc::apply::{Cell, Rows};
+use highwater_cdc::batch::{Descriptions, Gap, TableChange, TableEvent};
+use highwater_cdc::decode::Operation;
 use highwater_connector::remedy::Action;
 use highwater_connector::{
-    ConnectorError, ErrorKind, Generation, LogRecord, NO_CASCADE_HEADER, SinkContext, SinkRecord,
-    TopicPartition, advice,
+    ConnectorError, ErrorKind, Generation, LogRecord, SinkContext, SinkRecord, TopicPartition,
+    advice,
 };
+use highwater_sink_task::copy::{CopyEvent, Defect};
 use highwater_sink_task::selection::Selection;
-use highwater_sink_task::{Destination, Entry, Reporter, Round, Traffic, Written, rebuilds_of};
+use highwater_sink_task::{
+    Destination, Entry, Reporter, Round, Traffic, TrailItem, Written, rebuilds_of,
+};
 
 use super::document::{key_label, without};
-use super::layout::{ChangedRows, Layout};
+use super::layout::Layout;
 use super::pending::{Finished, PendingRow, PendingWrites};
 use super::postponed::{OUTDATED_ROW, PostponedWrites};
 use super::saved::SavedState;
 use super::upkeep::Upkeep;
-use super::{EntryKind, KeyedStore, Space, Table, Write};
+use super::{KeyedStore, Space, Table, Write};
 use crate::Result;
-use crate::event::{Gap, TableEvent, decode_entry};
-use crate::state::{CopyEvent, Defect};
 
 /// The reason why a record was not applied.
 enum ApplyError {
@@ -61,6 +61,7 @@ pub struct KeyedWriter<S> {
     pub(super) context: Arc<dyn SinkContext>,
     pub(super) reporter: Reporter,
     pub(super) selection: Selection,
+    /// The descriptions in which the former names of tables are looked up.
     pub(super) descriptions: Descriptions,
     /// The layout that each copy is known to follow, by the table's name in the source.
     pub(super) layouts: HashMap<String, Arc<Layout>>,
@@ -112,28 +113,23 @@ impl<S: KeyedStore> KeyedWriter<S> {
     }
 
     /// Adds a row to `pending`, or applies a mark to the store at once.
-    async fn apply(&mut self, entry: &Entry<EntryKind>) -> Result<(), ApplyError> {
-        let record = &entry.record;
-        let event = decode_entry(entry).map_err(ApplyError::BadRecord)?;
-        if self.generation.replace(event.hw.generation) != Some(event.hw.generation) {
+    async fn apply(&mut self, record: &LogRecord, change: &TableChange) -> Result<(), ApplyError> {
+        if self.generation.replace(change.generation()) != Some(change.generation()) {
             self.descriptions = Descriptions::default();
-            self.layouts.clear();
         }
-
-        let kind = TableEvent::of(&event);
-        if kind != TableEvent::Row {
-            return Box::pin(self.apply_mark(kind, record, &event)).await;
+        if change.event() != TableEvent::Row {
+            return Box::pin(self.apply_mark(record, change)).await;
         }
 
         if let Some(layer) = self.store.layer()
-            && record.headers.iter().any(|(name, _)| name == repair::HEADER)
+            && change.is_repair
         {
             layer.note_repair();
         }
-        let Some(layout) = self.layout_of_row(&event).await? else {
+        let Some(layout) = self.layout_of_row(change).await? else {
             return Err(ApplyError::BadRecord("it has no row of a described table".to_owned()));
         };
-        self.add_change(record, &event, &layout).map_err(|reason| {
+        self.add_change(record.offset, change, &layout).map_err(|reason| {
             ApplyError::BadRecord(format!("in {}, {reason}", layout.description.table))
         })
     }
@@ -141,27 +137,23 @@ impl<S: KeyedStore> KeyedWriter<S> {
     /// Applies a record that has no row.
     async fn apply_mark(
         &mut self,
-        kind: TableEvent,
         record: &LogRecord,
-        event: &ChangeEvent<'_>,
+        mark: &TableChange,
     ) -> Result<(), ApplyError> {
         self.flush().await?;
-        if kind == TableEvent::SchemaChange {
-            let Ok(change) = event.schema_change() else {
-                return Err(ApplyError::BadRecord("its schema change is not readable".to_owned()));
-            };
+        if mark.event() == TableEvent::SchemaChange {
+            let change =
+                mark.schema_change().map_err(|why| ApplyError::BadRecord(why.to_owned()))?;
             // Without a structured change, the next row shows the new columns.
             if let Some(change) = change {
-                self.alter(&change).await?;
+                self.alter(mark, change).await?;
             }
             return Ok(());
         }
 
         // There is no copy for a stopped or unknown table, or for the marks of a former name.
-        match (kind, self.copy_of_mark(kind, event).await?) {
-            (TableEvent::Gap(gap), _) => {
-                self.state.note(event.qualified_table(), &CopyEvent::Gap(gap));
-            }
+        match (mark.event(), self.copy_of_mark(mark).await?) {
+            (TableEvent::Gap(gap), _) => self.state.note(mark.table_name(), &CopyEvent::Gap(gap)),
             (TableEvent::Truncate, Some(name)) => self.truncate(&name).await?,
             (TableEvent::SnapshotBegin, Some(name)) => self.begin_snapshot(&name).await?,
             (TableEvent::SnapshotEnd, Some(name)) => self.end_snapshot(&name, record).await?,
@@ -173,28 +165,25 @@ impl<S: KeyedStore> KeyedWriter<S> {
     /// Adds a change to the pending writes, or returns the reason why it is bad.
     fn add_change(
         &mut self,
-        record: &LogRecord,
-        event: &ChangeEvent<'_>,
+        offset: i64,
+        change: &TableChange,
         layout: &Layout,
     ) -> Result<(), String> {
-        let rows = layout.rows(event)?;
+        let Rows { before, after } = layout.rows(change)?;
         // Foreign key actions can change other tables without a record. The source has run them
         // even if this record turns out to be bad.
-        if record.headers.iter().all(|(name, _)| name != NO_CASCADE_HEADER) {
-            for child in layout.cascades(&rows) {
-                self.state.note(Some(child), &CopyEvent::Damaged(Defect::UnloggedCascade));
-            }
+        for child in change.cascaded_tables() {
+            self.state.note(Some(child), &CopyEvent::Damaged(Defect::UnloggedCascade));
         }
 
         // `layout_of_row` has added the copy to the state.
         let Some(table) = self.state.tables.get(&layout.name) else { return Ok(()) };
         // A cascade-only record only reports those actions. Its own row is not selected.
-        if is_cascade_only(record) || table.stop.is_some() {
+        if change.is_cascade_only || table.stop.is_some() {
             return Ok(());
         }
 
-        let ChangedRows { before, after } = rows;
-        if !layout.has_key() && (before.is_some() || event.operation == Operation::Update) {
+        if !layout.has_key() && (before.is_some() || change.operation() == Operation::Update) {
             return Err("only inserts can be applied, because it has no key".to_owned());
         }
         let ids = &table.copy.address.ids;
@@ -204,7 +193,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
         if let Some(after) = after {
             let id = match layout.has_key() {
                 true => ids.id(&layout.key_of(&after)?),
-                false => ids.id(&[format!("{}-{}", self.topic_id, record.offset)]),
+                false => ids.id(&[format!("{}-{offset}", self.topic_id)]),
             };
             let document = layout.document(&after);
             let row = match after.iter().any(Cell::is_missing) {
@@ -228,7 +217,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
     }
 
     /// Skips a bad record if `errors.tolerance` or a requested rebuild allows that.
-    async fn skip(&mut self, entry: &Entry<EntryKind>, reason: &str) -> Result<()> {
+    async fn skip(&mut self, entry: &Entry<TrailItem>, reason: &str) -> Result<()> {
         let what =
             format!("the record at position {} cannot be written: {reason}", entry.record.offset);
         let remedy = advice!("skip such records: {}", Action::set("errors.tolerance", "all"));
@@ -236,8 +225,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
         let reported = self.context.report(&SinkRecord::raw(entry.record.clone()), error).await;
         reported.or_else(|error| rebuilds_of(&self.reporter).excuse(&entry.record, error))?;
 
-        let event = decode_entry(entry).ok();
-        let table = event.as_ref().and_then(ChangeEvent::qualified_table);
+        let table = entry.item.iter().flatten().find_map(TableChange::table_name);
         if let Some(table) = table {
             self.register_undescribed(table);
         }
@@ -390,7 +378,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
 
 #[async_trait]
 impl<S: KeyedStore> Destination for KeyedWriter<S> {
-    type Item = EntryKind;
+    type Item = TrailItem;
 
     async fn recover(&mut self) -> Result<()> {
         self.note_lost_postponed();
@@ -405,7 +393,7 @@ impl<S: KeyedStore> Destination for KeyedWriter<S> {
 
     async fn write(
         &mut self,
-        batch: &mut Vec<Entry<EntryKind>>,
+        batch: &mut Vec<Entry<TrailItem>>,
         _round: &mut Round,
     ) -> Result<Written> {
         for at in 0..batch.len() {
@@ -415,14 +403,14 @@ impl<S: KeyedStore> Destination for KeyedWriter<S> {
             if entry.follows_skip {
                 self.state.note(None, &CopyEvent::Damaged(Defect::SkippedChange));
             }
-            if entry.item == EntryKind::CheckpointOnly {
-                continue;
-            }
-
-            let reason = match self.apply(entry).await {
-                Ok(()) => continue,
-                Err(ApplyError::Failed(error)) => return Err(error),
-                Err(ApplyError::BadRecord(reason)) => reason,
+            let reason = match &entry.item {
+                None => continue,
+                Some(Err(bad)) => bad.to_string(),
+                Some(Ok(change)) => match self.apply(&entry.record, change).await {
+                    Ok(()) => continue,
+                    Err(ApplyError::Failed(error)) => return Err(error),
+                    Err(ApplyError::BadRecord(reason)) => reason,
+                },
             };
             if let Err(error) = self.skip(entry, &reason).await {
                 // The records before the bad one are written, so that the task stops exactly at it.

@@ -19,7 +19,7 @@ pub(crate) struct SqlReader {
 
 impl SqlReader {
     pub(super) fn new(settings: Arc<Settings>, context: Arc<dyn SinkContext>) -> Self {
-        Self { settings, context, decoder: ChangeDecoder::default() }
+        Self { decoder: ChangeDecoder::new(&settings), settings, context }
     }
 }
 

@@ -24,6 +24,7 @@ const CRATES: &[&str] = &[
     "highwater_coordinator",
     "highwater_database",
     "highwater_documents",
+    "highwater_event_sink",
     "highwater_file",
     "highwater_http_sink",
     "highwater_iceberg",

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use highwater_api::snapshots::{SnapshotAccepted, SnapshotProgress, SnapshotState};
 use highwater_cdc::decode::{ChangeEvent, Image, Operation, key_columns};
-use highwater_cdc::schema::LogicalType;
 use highwater_cdc::schema::described_types::DescribedType;
+use highwater_cdc::types::DataType;
 use highwater_connector::{Dialect, TableDescription};
 
 use super::LetterId;
@@ -101,19 +101,19 @@ fn condition(
 /// Writes a value as SQL. Returns `None` for types whose JSON form depends on the source's settings,
 /// and for text that a session's settings could make the database read differently.
 fn literal(described: &DescribedType, json: &str, dialect: Dialect) -> Option<String> {
-    use LogicalType as T;
+    use DataType as T;
 
-    if matches!(described.logical, T::Int8 | T::Int16 | T::Int32 | T::Int64) {
+    if matches!(described.kind, T::Integer(_) | T::Year) {
         return json.parse::<i64>().ok().map(|number| number.to_string());
     }
-    if described.is_wide_integer() {
+    if described.kind == T::WideInteger {
         // A large unsigned number can be encoded as a negative one, or in base64.
         return json.parse::<u64>().ok().map(|number| number.to_string());
     }
 
     // Oracle reads a literal in the database's character set, which can lack national characters.
     let is_national = dialect == Dialect::Oracle && described.has_name(&["nchar", "nvarchar2"]);
-    if is_national || !matches!(described.logical, T::Text | T::Uuid) {
+    if is_national || !matches!(described.kind, T::Text(..) | T::Uuid) {
         return None;
     }
 

@@ -34,7 +34,7 @@ pub use parser::{
     SqlLiteral, ValueCheck, ValueOperation,
 };
 pub use record::{is_cascade_only, without_statements};
-pub(super) use rows::text_of;
+pub(super) use rows::{is_placeholder, text_of};
 pub use shaper::{ShapedRecord, TrailShaper};
 pub use spec::{
     DestinationShape, KEYS, MASK_KEY, MASK_KEY_ID, SETTING, ShapeSpec, TableShapeSpec, mask_key_id,

@@ -3,19 +3,14 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use highwater_connector::{ColumnStates, JsonScanner, KeyAction};
 
 use super::definition::REREAD;
 use super::error::ShapeError;
 use super::table::TableShape;
-use crate::apply::EnvelopeRows;
+use crate::apply::{EnvelopeRows, is_default_placeholder};
 use crate::decode::{ChangeEvent, Image, Operation};
 use crate::rules::events::FilterTransition;
-
-/// The default texts that sources send in place of a value.
-const PLACEHOLDERS: [&str; 2] = ["__debezium_unavailable_value", "__cdc_unavailable_value"];
 
 const LOG_WHOLE_ROWS: &str = "make the source log whole rows (on PostgreSQL, with REPLICA IDENTITY \
                               FULL), then rebuild the table in this destination";
@@ -59,14 +54,9 @@ pub(in crate::rules) fn text_of(json: &str) -> Option<Cow<'_, str>> {
     }
 }
 
-fn is_placeholder(json: &str) -> bool {
-    let Some(text) = text_of(json) else { return false };
-    PLACEHOLDERS.into_iter().any(|placeholder| {
-        let hex = base16ct::lower::encode_string(placeholder.as_bytes());
-        text == placeholder
-            || text == STANDARD.encode(placeholder)
-            || text.strip_prefix("\\x") == Some(&hex)
-    })
+/// Returns true if a JSON value is the placeholder that some source sends by default.
+pub(in crate::rules) fn is_placeholder(json: &str) -> bool {
+    text_of(json).is_some_and(|text| is_default_placeholder(&text))
 }
 
 impl TableShape {

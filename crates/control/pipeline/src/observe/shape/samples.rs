@@ -7,8 +7,8 @@
 use std::collections::BTreeSet;
 
 use highwater_cdc::rules::shape::{ColumnMask, MaskSpec};
-use highwater_cdc::schema::LogicalType;
 use highwater_cdc::schema::described_types::DescribedType;
+use highwater_cdc::types::DataType;
 use highwater_connector::{TableDescription, name_parts};
 use highwater_pipeline_traits::endpoint::STATEMENT_TIMEOUT;
 use highwater_pipeline_traits::error::CommandError;
@@ -334,7 +334,7 @@ impl TableSampler<'_> {
 
 /// Returns the SQL for a value as the destination gets it.
 fn masked_literal(engine: Engine, column: &SentColumn<'_>, value: Option<String>) -> String {
-    use LogicalType as T;
+    use DataType as T;
 
     let value = match mask_of(column) {
         Some(mask) => mask.apply(value.as_deref()),
@@ -346,10 +346,10 @@ fn masked_literal(engine: Engine, column: &SentColumn<'_>, value: Option<String>
     }
 
     // In MySQL, a union with a string is a string.
-    let logical = DescribedType::of(&TableDescription::default(), &column.source.described).logical;
-    match (logical, text.strip_prefix(r"\x")) {
-        (T::Binary, Some(hex)) => format!("UNHEX({})", engine.literal(hex)),
-        (T::Text | T::Json | T::Enum(_), _) => engine.literal(&text),
+    let kind = DescribedType::of(&TableDescription::default(), &column.source.described).kind;
+    match (kind, text.strip_prefix(r"\x")) {
+        (T::Binary { .. }, Some(hex)) => format!("UNHEX({})", engine.literal(hex)),
+        (T::Text(..) | T::Json | T::Enum, _) => engine.literal(&text),
         _ if text.parse::<serde_json::Number>().is_ok() => text,
         _ => engine.literal(&text),
     }

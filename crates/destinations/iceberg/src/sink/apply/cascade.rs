@@ -6,13 +6,14 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use highwater_cdc::apply::{ColumnType, reached_keys};
+use highwater_cdc::batch::TableVersion;
 use highwater_cdc::decode::Operation;
 use highwater_connector::{Cascade, KeyAction};
 
-use super::{Applier, Change, Defect, Layout, Mirror, Result, Rows};
+use super::{Applier, Change, Defect, Mirror, Result, Rows};
 use crate::data::{Row, Value};
 use crate::format::Type;
-use crate::sink::layout::Cell;
+use crate::sink::mirror::Cell;
 use crate::sink::value::{iceberg_type, parse};
 
 /// InnoDB rejects a statement whose actions are nested more deeply.
@@ -32,7 +33,7 @@ type ReferencedColumns<'a> = HashMap<&'a str, (usize, Type)>;
 
 /// Changes of one table whose actions have not run yet. Consecutive deletes share their searches.
 pub(super) struct PendingCascades {
-    layout: Arc<Layout>,
+    layout: Arc<TableVersion>,
     rows: Vec<ParentRow>,
 }
 
@@ -54,7 +55,7 @@ fn referenced_column_ids<'a>(keys: &'a [Cascade], table_id: &str) -> Vec<&'a str
     own.flat_map(|key| &key.parent_columns).map(|column| column.id.as_str()).collect()
 }
 
-fn columns_of_layout(layout: &Layout) -> ReferencedColumns<'_> {
+fn columns_of_layout(layout: &TableVersion) -> ReferencedColumns<'_> {
     let identity = &layout.description.identity;
     let columns = &layout.description.columns;
     let ids = referenced_column_ids(&identity.cascades, identity.id.as_deref().unwrap_or_default());
@@ -66,7 +67,7 @@ fn columns_of_layout(layout: &Layout) -> ReferencedColumns<'_> {
 }
 
 impl ParentRow {
-    pub(super) fn of(layout: &Layout, rows: &Rows<'_>, offset: i64) -> Option<Self> {
+    pub(super) fn of(layout: &TableVersion, rows: &Rows<'_>, offset: i64) -> Option<Self> {
         let columns = columns_of_layout(layout);
         let before = rows.before.as_ref()?;
         let convert = |cells: &Vec<Cell<'_>>| {
@@ -189,14 +190,14 @@ impl Applier {
     pub(super) fn run_cascades_before(
         &mut self,
         change: Change<'_>,
-        layout: &Arc<Layout>,
+        layout: &Arc<TableVersion>,
     ) -> Result<()> {
         let Some(waiting) = &self.waiting else { return Ok(()) };
         let identity = &layout.description.identity;
         let mut keys = waiting.layout.description.identity.cascades.iter();
         let is_reached = keys.any(|key| identity.id.as_ref() == Some(&key.table_id));
         let joins_batch =
-            Arc::ptr_eq(&waiting.layout, layout) && change.event.operation == Operation::Delete;
+            Arc::ptr_eq(&waiting.layout, layout) && change.event.operation() == Operation::Delete;
         if !is_reached && (joins_batch || identity.cascades.is_empty()) {
             Ok(())
         } else {
@@ -204,7 +205,11 @@ impl Applier {
         }
     }
 
-    pub(super) fn queue_cascade(&mut self, layout: Arc<Layout>, row: ParentRow) -> Result<()> {
+    pub(super) fn queue_cascade(
+        &mut self,
+        layout: Arc<TableVersion>,
+        row: ParentRow,
+    ) -> Result<()> {
         // A later update can move the same children again.
         let is_update = row.new.is_some();
         let rows =

@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_cdc::apply::ROW_ID;
+use highwater_cdc::batch::TableVersion;
 use highwater_cdc::schema::{RemovalReason, SchemaAction, SchemaChange};
 use highwater_connector::{Dialect, TableDescription};
 
 use super::excluded::DescriptionsById;
-use super::{Applier, Change, Defect, Layout, Mirror, Result, bad_record};
+use super::{Applier, Change, Defect, Mirror, Result, bad_record};
 
 const DESCRIPTION_ATTEMPTS: u32 = 20;
 const DESCRIPTION_PAUSE: Duration = Duration::from_millis(100);
@@ -30,25 +31,22 @@ fn may_change_rows(ddl: &SchemaChange) -> bool {
 
 impl Applier {
     pub(super) fn alter(&mut self, change: Change<'_>) -> Result<()> {
-        let ddl = change
-            .event
-            .schema_change()
-            .map_err(|_| bad_record("its schema change is not readable"))?;
+        let ddl = change.event.schema_change().map_err(bad_record)?;
         // Without a structured change, the next row shows the new columns.
         let Some(ddl) = ddl else { return self.hold_until_checked(change) };
         let change = Change { table: &ddl.table, ..change };
-        if may_change_rows(&ddl) {
+        if may_change_rows(ddl) {
             self.hold_until_checked(change)?;
         }
 
         self.layouts.remove(change.table);
-        self.note_departed_rows(change, &ddl)?;
+        self.note_departed_rows(change, ddl)?;
         self.attached.retain(|id, _| ddl.table_id.as_ref() != Some(id));
         if ddl.actions.contains(&SchemaAction::PartitionAttached) {
             let root = ddl.parents.last().map(|root| root.table.clone());
             self.attached.extend(ddl.table_id.clone().zip(root));
             if ddl.columns.is_empty() {
-                return self.remove_attached(change, &ddl);
+                return self.remove_attached(change, ddl);
             }
         }
 
@@ -61,32 +59,32 @@ impl Applier {
             return Ok(());
         }
 
-        let description = self.description_after(change, &ddl)?;
+        let description = self.description_after(change, ddl)?;
         if ddl.actions.contains(&SchemaAction::TableDropped) {
             // If the table is displaced, its name and copy already belong to another table.
             // The rows of a rebuilt table stay visible until its replacement has been read.
             return if description.identity.is_rebuilt || ddl.is_displaced {
                 Ok(())
             } else {
-                self.remove(change, &ddl)
+                self.remove(change, ddl)
             };
         }
 
-        let dialect = change.dialect();
+        let dialect = change.event.dialect();
         let mirror = self.lake.mirrors.get(change.table);
         let has_row_id = dialect == Some(Dialect::Oracle)
             && mirror.is_some_and(|mirror| {
                 mirror.checkpoint.mapping.columns.iter().any(|it| it.name == ROW_ID)
             });
-        let layout = Arc::new(Layout::new(description, dialect, has_row_id));
+        let layout = Arc::new(TableVersion::new(description, dialect, has_row_id));
         self.register(change, &layout)?;
         // If the name is being reused, `register` may only just have opened its copy.
-        if may_change_rows(&ddl) {
+        if may_change_rows(ddl) {
             self.hold_until_checked(change)?;
         }
 
         // This must precede `move_rows` and `admit`, which change the copy that has this name.
-        self.set_aside_occupant(change, &ddl)?;
+        self.set_aside_occupant(change, ddl)?;
         let former_name = ddl.actions.iter().find_map(|action| match action {
             SchemaAction::TableRenamed { from } if !self.lake.shares_copy(from, change.table) => {
                 Some(from)
@@ -97,11 +95,11 @@ impl Applier {
         // committed this record, and nothing is then left to do.
         let Some(from) = former_name else { return self.admit(change, Some(&layout)).map(drop) };
         // If the rows cannot be moved, the table needs a snapshot.
-        if !self.move_rows(change, from, &ddl, &layout)? {
+        if !self.move_rows(change, from, ddl, &layout)? {
             self.admit(change, Some(&layout))?;
             self.note_unfilled(change)?;
         }
-        self.remove(Change { table: from, ..change }, &ddl)
+        self.remove(Change { table: from, ..change }, ddl)
             .or_else(|error| self.lake.stop_table(from, error))
     }
 
@@ -113,7 +111,8 @@ impl Applier {
         ddl: &SchemaChange,
     ) -> Result<TableDescription> {
         for _ in 0..DESCRIPTION_ATTEMPTS {
-            if let Some(description) = self.describe(change, Some(ddl.version))? {
+            let stored = change.event.description_after(&*self.context, &change.record.from.topic);
+            if let Some(description) = self.runtime.block_on(stored)? {
                 return Ok(description);
             }
             std::thread::sleep(DESCRIPTION_PAUSE);

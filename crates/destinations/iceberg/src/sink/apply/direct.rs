@@ -10,17 +10,17 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use highwater_cdc::decode::ChangeEvent;
+use highwater_cdc::batch::{TableChange, TableVersion};
 use highwater_cdc::direct::Rows;
 use highwater_cdc::{CellReader, InvalidCells};
 use highwater_connector::{ConnectorError, Dialect, LogRecord};
 use highwater_sink_task::{Receipt, RowStream, Sequel, TableOffer, TakenOffer};
 use tokio::sync::oneshot;
 
-use super::{Applier, Change, Defect, Layout, Mirror, Result};
+use super::{Applier, Change, Defect, Mirror, Result};
 use crate::sink::errors::{RECORD, interrupted};
 use crate::sink::lake::Lake;
-use crate::sink::layout::Cell;
+use crate::sink::mirror::Cell;
 
 const NOT_WRITTEN: &str = "the sink cannot write it at present";
 
@@ -85,7 +85,7 @@ impl From<InvalidCells> for LoadFailure {
 
 /// A load that has begun.
 struct DirectLoad {
-    layout: Arc<Layout>,
+    layout: Arc<TableVersion>,
     /// The layout's column for each cell of a row.
     columns: Vec<usize>,
     /// The ledger's running snapshot before the load.
@@ -114,17 +114,13 @@ impl Applier {
     pub(in crate::sink) fn copy_directly(
         &mut self,
         record: &LogRecord,
+        event: &TableChange,
         offer: TakenOffer,
         cancellation: Cancellation,
     ) -> Result<Option<LoadedCopy>> {
-        let LogRecord { offset, key, value, headers, .. } = record;
-        // `apply` has reported a record that is unreadable, or that names no table.
-        let Ok(event) = ChangeEvent::decode(*offset, key.as_deref(), value.as_deref(), headers)
-        else {
-            return Ok(None);
-        };
-        let Some(table) = event.qualified_table() else { return Ok(None) };
-        let change = Change { record, event: &event, table };
+        // `apply` has handled a record that names no table.
+        let Some(table) = event.table_name() else { return Ok(None) };
+        let change = Change { record, event, table };
 
         let end = match offer {
             TakenOffer::Unwanted => return Ok(None),
@@ -135,7 +131,7 @@ impl Applier {
             OfferEnd::Loaded(receipt) => Ok(Some(LoadedCopy { table: table.to_owned(), receipt })),
             OfferEnd::Refused(Sequel::Snapshot) => Ok(None),
             OfferEnd::Refused(Sequel::Missed) => {
-                self.lake.state.ledger.entry(table).note(Defect::Skipped, *offset);
+                self.lake.state.ledger.entry(table).note(Defect::Skipped, record.offset);
                 Ok(None)
             }
         }

@@ -7,7 +7,7 @@ use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use highwater_connector::SourceBarrier;
-use highwater_keyed_sink::RequestPace;
+use highwater_sink_task::copy::RequestPace;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 

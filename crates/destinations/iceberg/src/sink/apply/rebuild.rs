@@ -1,10 +1,13 @@
 //! Prepares a table for the snapshot of a rebuild that `highwater_sink_task` has requested.
 
+use std::sync::Arc;
+
 use highwater_cdc::apply::ROW_ID;
+use highwater_cdc::batch::TableVersion;
 use highwater_cdc::decode::Operation;
 use highwater_connector::{ConnectorError, Dialect};
 
-use super::{Applier, Change, Defect, Layout, Result};
+use super::{Applier, Change, Defect, Result, has_own_rows};
 use crate::sink::errors::needs_new_table;
 use crate::table::TableWriter;
 
@@ -22,7 +25,7 @@ impl Applier {
     /// no rebuild is going to replace it.
     pub(super) fn follow_rebuild(&mut self, change: Change<'_>) -> Result<()> {
         let Change { table, record, event } = change;
-        if event.operation == Operation::SnapshotBegin
+        if event.operation() == Operation::SnapshotBegin
             && self.lake.rebuilds.begins_at(table, record.offset)
         {
             self.begin_rebuild(change)?;
@@ -43,10 +46,9 @@ impl Applier {
     }
 
     fn begin_rebuild(&mut self, mark: Change<'_>) -> Result<()> {
-        let description = self.describe(mark, mark.event.hw.table_version)?;
-        let description =
-            description.filter(|it| !it.identity.is_dropped && !it.columns.is_empty());
-        let Some(description) = description else { return Ok(()) };
+        let Some(table) = mark.event.named_table().filter(|it| has_own_rows(it)) else {
+            return Ok(());
+        };
 
         let mut has_damage = false;
         let mut has_row_id = false;
@@ -56,11 +58,11 @@ impl Applier {
                 return Ok(());
             }
             has_damage = is_damaged(&mut mirror.writer)?;
-            has_row_id = mark.dialect() == Some(Dialect::Oracle)
+            has_row_id = table.dialect == Some(Dialect::Oracle)
                 && mirror.checkpoint.mapping.columns.iter().any(|it| it.name == ROW_ID);
         }
 
-        let layout = Layout::new(description, mark.dialect(), has_row_id);
+        let layout = TableVersion::new(Arc::clone(&table.described), table.dialect, has_row_id);
         if !has_damage && !self.lake.needs_replacement(mark.table, &layout)? {
             return Ok(());
         }

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use highwater_cdc::batch::TableVersion;
 use highwater_sink_task::{KeptRows, Removal, ReplacingRead, review};
 
 use super::{Applier, Change};
 use crate::sink::checkpoint::Defect;
 use crate::sink::errors::{Result, rows_at_risk};
-use crate::sink::layout::Layout;
 use crate::table::AbsentRows;
 
 impl Applier {
@@ -20,7 +20,11 @@ impl Applier {
     }
 
     /// Fails if the change to `layout` removes rows at once, but the table's rows must stay.
-    pub(super) fn check_layout(&mut self, change: Change<'_>, layout: &Arc<Layout>) -> Result<()> {
+    pub(super) fn check_layout(
+        &mut self,
+        change: Change<'_>,
+        layout: &Arc<TableVersion>,
+    ) -> Result<()> {
         let Some(mirror) = self.lake.mirrors.get(change.table) else { return Ok(()) };
         if change.record.offset < mirror.checkpoint.next_offset || !mirror.loses_rows_to(layout) {
             return Ok(());

@@ -5,10 +5,11 @@
 
 use std::sync::Arc;
 
+use highwater_cdc::batch::TableVersion;
 use highwater_cdc::decode::Operation;
 use highwater_cdc::schema::SchemaChange;
 
-use super::{Applier, Change, Layout, Result};
+use super::{Applier, Change, Result};
 use crate::data::Value;
 use crate::error::Error;
 use crate::format::{Field, Type};
@@ -89,7 +90,7 @@ impl Applier {
         change: Change<'_>,
         from: &str,
         ddl: &SchemaChange,
-        layout: &Arc<Layout>,
+        layout: &Arc<TableVersion>,
     ) -> Result<bool> {
         let Some(id) = &ddl.table_id else { return Ok(false) };
         let offset = change.record.offset;
@@ -120,7 +121,7 @@ impl Applier {
         }
 
         mirror.truncate()?;
-        mirror.follow_layout(layout, change.event.hw.generation, offset)?;
+        mirror.follow_layout(layout, change.event.generation(), offset)?;
         mirror.checkpoint.mapping.withheld = plan.mapping.withheld;
         mirror.checkpoint.has_rows = true;
         // The table may have placeholders after the source's columns.
@@ -146,12 +147,12 @@ impl Applier {
     }
 
     /// Returns true if a change is the first sign that its table has another name.
-    pub(super) fn has_moved_unannounced(&self, change: Change<'_>, layout: &Layout) -> bool {
+    pub(super) fn has_moved_unannounced(&self, change: Change<'_>, layout: &TableVersion) -> bool {
         let id = &layout.description.identity.id;
         let tables = &self.lake.state.ledger.tables;
         id.is_some()
             // A gap record stands for the rows of a direct copy.
-            && !matches!(change.event.operation, Operation::SnapshotRow | Operation::Gap)
+            && !matches!(change.event.operation(), Operation::SnapshotRow | Operation::Gap)
             && tables.get(change.table).is_none_or(|own| own.is_removed || own.table_id != *id)
             && tables.values().any(|other| !other.is_removed && other.table_id == *id)
     }

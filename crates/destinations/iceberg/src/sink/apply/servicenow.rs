@@ -1,39 +1,35 @@
-//! Derives a table's layout from the envelopes of the plain ServiceNow source, which describes no
-//! tables. Each field becomes a string column, and `sys_id` is the key.
+//! Gives the copy of a plain ServiceNow table a column for each field that any of its rows has had.
 
 use std::sync::Arc;
 
-use highwater_cdc::apply::Members;
-use highwater_connector::{Column, LogRecord, TableDescription, TableIdentity};
+use highwater_cdc::batch::TableVersion;
 
 use super::{Applier, Change};
 use crate::sink::errors::{Result, bad_record};
-use crate::sink::layout::Layout;
-
-const ID: &str = "sys_id";
-
-/// The schema of these tables, as in a ServiceNow trail.
-pub(in crate::sink) const SCHEMA: &str = "public";
-
-pub(in crate::sink) fn is_plain_record(record: &LogRecord) -> bool {
-    record.headers.iter().any(|(name, _)| name == "snow.source.operation")
-}
+use crate::sink::mirror::{Rows, cell_of};
+use crate::sink::reader::plain_table;
 
 impl Applier {
-    pub(super) fn layout_of_plain_row(&mut self, change: Change<'_>) -> Result<Arc<Layout>> {
-        let envelope = &change.event.envelope;
-        let image =
-            envelope.after.or(envelope.before).ok_or_else(|| bad_record("it has no row"))?;
-        let members = Members::of(image).map(|member| member.map(|(name, _)| name));
-        let fields = members.collect::<Result<Vec<_>, _>>();
-        let fields = fields.map_err(|invalid| bad_record(invalid.to_string()))?;
-        if fields.iter().all(|name| name != ID) {
-            return Err(bad_record("its row has no sys_id"));
-        }
+    /// Returns the table's layout, and the rows of the change in its order of columns.
+    pub(super) fn read_plain_rows<'a>(
+        &mut self,
+        change: Change<'a>,
+    ) -> Result<(Arc<TableVersion>, Rows<'a>)> {
+        let own = change.event.table().ok_or_else(|| bad_record("it has no row with a sys_id"))?;
+        let layout = self.layout_with_fields(change, &own.names)?;
+        let rows =
+            change.event.rows_in(&own.positions(&layout.names), cell_of).map_err(bad_record)?;
+        Ok((layout, rows))
+    }
 
-        let known = self.layouts.get(change.table);
-        let has = |names: &[String], field: &str| names.iter().any(|name| name == field);
-        if let Some(known) = known.filter(|it| fields.iter().all(|field| has(&it.names, field))) {
+    fn layout_with_fields(
+        &mut self,
+        change: Change<'_>,
+        fields: &[String],
+    ) -> Result<Arc<TableVersion>> {
+        if let Some(known) = self.layouts.get(change.table)
+            && !known.positions(fields).contains(&None)
+        {
             return Ok(Arc::clone(known));
         }
 
@@ -44,25 +40,12 @@ impl Applier {
         let stored = stored.flat_map(|mirror| &mirror.checkpoint.mapping.columns);
         let mut names: Vec<_> = stored.map(|column| column.name.clone()).collect();
         for field in fields {
-            if !has(&names, &field) {
-                names.push(field.into_owned());
+            if !names.contains(field) {
+                names.push(field.clone());
             }
         }
 
-        let column = |name: String| {
-            let key = name == ID;
-            Column { name, key, nullable: !key, ..Column::default() }
-        };
-        let description = TableDescription {
-            table: change.table.to_owned(),
-            version: 0,
-            from_position: String::new(),
-            from_index: 0,
-            columns: names.into_iter().map(column).collect(),
-            identity: TableIdentity::default(),
-            notes: None,
-        };
-        let layout = Arc::new(Layout::new(description, None, false));
+        let layout = Arc::new(plain_table(change.table, names));
         self.register(change, &layout)?;
         self.layouts.insert(change.table.to_owned(), Arc::clone(&layout));
         Ok(layout)

@@ -28,7 +28,7 @@ fn evolved(is_history: bool, versions: &[&str]) -> String {
             }
         }
 
-        let layout = &Layout::new(description, Some(Dialect::Postgres), false);
+        let layout = &TableVersion::new(description, Some(Dialect::Postgres), false);
         let string_columns = &["s.t.raw".to_owned()];
         let plan = Planner {
             layout,

@@ -1,5 +1,7 @@
 //! Creates a table with the partitions, the sort order and the properties that were chosen for it.
 
+use highwater_cdc::batch::TableVersion;
+
 use super::Lake;
 use crate::catalog::LoadedTable;
 use crate::error::{Error, Result};
@@ -10,7 +12,6 @@ use crate::maintenance::FileNames;
 use crate::settings::{TableChoice, table_key};
 use crate::sink::checkpoint::{Checkpoint, Stored as _};
 use crate::sink::evolve::{Mapping, Plan, Planner};
-use crate::sink::layout::Layout;
 use crate::sink::mirror::Mirror;
 use crate::sink::publication::Publication;
 
@@ -32,7 +33,7 @@ pub(super) struct NewTable {
 }
 
 impl Lake {
-    pub(super) fn create(&self, source: &str, layout: &Layout) -> Result<LoadedTable> {
+    pub(super) fn create(&self, source: &str, layout: &TableVersion) -> Result<LoadedTable> {
         let settings = &*self.settings;
         // A renamed table keeps the types and the design of the copy that has its id.
         let former = self.copy_with_id(layout.description.identity.id.as_ref());

@@ -1,5 +1,7 @@
 //! Replaces a table for a rebuild, if a first copy would get another design than the table has.
 
+use highwater_cdc::batch::TableVersion;
+
 use super::Lake;
 use super::creation::Blueprint;
 use crate::format::{Schema, Type};
@@ -7,7 +9,6 @@ use crate::maintenance::FileNames;
 use crate::sink::checkpoint::Checkpoint;
 use crate::sink::errors::Result;
 use crate::sink::evolve::Planner;
-use crate::sink::layout::Layout;
 use crate::sink::ledger::LedgerEntry;
 
 fn column_types(schema: &Schema) -> Vec<&Type> {
@@ -16,7 +17,7 @@ fn column_types(schema: &Schema) -> Vec<&Type> {
 
 impl Lake {
     /// Returns the blueprint of a first copy. The settings for a renamed table or column still apply.
-    fn first_copy(&self, source: &str, layout: &Layout, old: &Checkpoint) -> Blueprint {
+    fn first_copy(&self, source: &str, layout: &TableVersion, old: &Checkpoint) -> Blueprint {
         let plan = Planner::new(layout, &[], &old.mapping, &self.settings).plan();
         let former_name = old.choice.as_ref().map(|(table, _)| table.as_str());
         let chosen = [source].into_iter().chain(former_name).find_map(|table| {
@@ -33,7 +34,11 @@ impl Lake {
     }
 
     /// Returns true if reading the rows into the present table would not give a first copy's design.
-    pub(in crate::sink) fn needs_replacement(&self, source: &str, layout: &Layout) -> Result<bool> {
+    pub(in crate::sink) fn needs_replacement(
+        &self,
+        source: &str,
+        layout: &TableVersion,
+    ) -> Result<bool> {
         let Some(mirror) = self.mirrors.get(source) else {
             return Ok(self.set_aside.contains(source));
         };
@@ -62,7 +67,7 @@ impl Lake {
     }
 
     /// Drops a table with its rows, and creates it as a first copy would.
-    pub(in crate::sink) fn replace(&mut self, source: &str, layout: &Layout) -> Result<()> {
+    pub(in crate::sink) fn replace(&mut self, source: &str, layout: &TableVersion) -> Result<()> {
         self.set_aside.remove(source);
         let name = self.settings.table_name(source);
         let Some(old) = self.catalog.load(&name)? else {

@@ -1,7 +1,7 @@
 //! Converts a change event to an action on the target table, according to `write.mode` and
 //! `insert.mode`.
 
-use highwater_cdc::apply::{HistoryEntry, Images, join_keys};
+use highwater_cdc::apply::{HistoryEntry, Rows, join_keys};
 use highwater_cdc::decode::Operation;
 use highwater_connector::{ColumnStates, LogRecord};
 use jiff::Timestamp;
@@ -17,8 +17,9 @@ pub(super) fn remove_placeholders(
     states: &ColumnStates,
     placeholder: &str,
 ) {
-    let images = Images { before: event.before.as_deref_mut(), after: event.after.as_deref_mut() };
-    images.remove_placeholders(&event.shape.fields, states, placeholder);
+    let mut rows = Rows { before: event.before.take(), after: event.after.take() };
+    rows.remove_placeholders(&event.shape.fields, states, placeholder);
+    Rows { before: event.before, after: event.after } = rows;
 }
 
 /// Converts an event to an action on the target table. Returns `None` if the event has no effect.
@@ -140,9 +141,9 @@ fn mark_deleted(row: &mut Row, is_deleted: bool) {
 }
 
 fn history_row(event: DecodedEvent, record: &LogRecord, commit_time_us: Option<i64>) -> Row {
-    let DecodedEvent { shape, operation, mut before, mut after, .. } = event;
-    let images = Images { before: before.as_deref_mut(), after: after.as_deref_mut() };
-    let entry = HistoryEntry::of(operation, &images, &shape.fields, &shape.record_key);
+    let DecodedEvent { shape, operation, before, after, .. } = event;
+    let rows = Rows { before, after };
+    let entry = HistoryEntry::of(operation, &rows, &shape.fields, &shape.record_key);
     let time = commit_time_us.and_then(|micros| Timestamp::from_microsecond(micros).ok());
     let added = [
         Some(entry.operation.to_owned()),
@@ -153,7 +154,7 @@ fn history_row(event: DecodedEvent, record: &LogRecord, commit_time_us: Option<i
         entry.unchanged,
     ];
 
-    let mut row = after.or(before).unwrap_or_else(|| shape.empty_row());
+    let mut row = rows.after.or(rows.before).unwrap_or_else(|| shape.empty_row());
     let cell = |text: Option<String>| text.map_or(Cell::Null, |text| Cell::Text(text.into()));
     row.splice(shape.fields.len().., added.map(cell));
     row

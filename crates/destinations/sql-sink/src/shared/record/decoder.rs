@@ -5,20 +5,16 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use highwater_cdc::apply::is_source_envelope;
-use highwater_cdc::decode::{
-    ChangeEvent, Image, Operation, SOURCE_HEADER, key_columns, stated_format,
-};
+use highwater_cdc::decode::{Image, Operation, SOURCE_HEADER, key_columns, stated_format};
 use highwater_cdc::rules::shape::is_cascade_only;
 use highwater_connector::{
     ColumnStates, HW_HEADER, Header, Hw, LogRecord, NEW_KEY_HEADER, NO_CASCADE_HEADER,
     OLD_KEY_HEADER, STATES_HEADER, SchemaAndValue, SinkContext, SinkRecord, Value, ValueFormat,
 };
-use highwater_keyed_sink::{Gap, TableEvent};
 
 use super::action::{action, remove_placeholders};
 use super::connect::{ConnectReader, envelope_op, member};
 use super::connect_value::json;
-use super::pattern::RecentPatterns;
 use super::trail::{self, EnvelopeReader};
 use super::{Change, DecodedEvent, ParentChange, servicenow};
 use crate::error::{Result, unreadable};
@@ -39,9 +35,7 @@ pub(crate) struct DecodedRecord {
 
 /// A decoder that converts a sink task's records into row changes. It reads both Highwater's own
 /// envelopes and Kafka Connect values.
-#[derive(Default)]
 pub(crate) struct ChangeDecoder {
-    pub(super) patterns: RecentPatterns,
     trail: EnvelopeReader,
     connect: ConnectReader,
 }
@@ -59,6 +53,10 @@ fn has_schema_id(json: &[u8]) -> bool {
 }
 
 impl ChangeDecoder {
+    pub(crate) fn new(settings: &Settings) -> Self {
+        Self { trail: EnvelopeReader::new(settings), connect: ConnectReader::default() }
+    }
+
     /// Returns true if the record is in Highwater's own format, so that the sink can decode its
     /// bytes without a Kafka Connect converter.
     pub(crate) fn reads_raw(record: &LogRecord) -> bool {
@@ -78,7 +76,8 @@ impl ChangeDecoder {
     pub(crate) fn start_generation(&mut self) {
         // The generations alternate on a topic that several connectors write.
         let tables = std::mem::take(&mut self.connect.tables);
-        *self = Self::default();
+        self.trail.forget_tables();
+        self.connect = ConnectReader::default();
         self.connect.tables = tables;
     }
 
@@ -91,9 +90,9 @@ impl ChangeDecoder {
         let original = &record.original;
         // A record that resembles an earlier one is decoded by its pattern, without a parse of its envelope.
         let raw_hw = if record.is_raw() { hw } else { None };
-        let event = match raw_hw.and_then(|hw| self.patterns.decode(original, hw)) {
-            None => self.decode_any_format(settings, context, record, hw).await?,
-            matched => matched,
+        let event = match raw_hw.and_then(|hw| self.trail.read_similar(original, hw)) {
+            None => Box::pin(self.decode_any_format(settings, context, record, hw)).await?,
+            Some(event) => Some(event?),
         };
         let Some(event) = event else { return Ok(DecodedRecord::default()) };
         let shape = Arc::clone(&event.shape);
@@ -154,42 +153,14 @@ impl ChangeDecoder {
             hw.and_then(|_| reserialize_envelope(record))
         };
         match envelope {
-            Some(value) => self
-                .decode_envelope(settings, context, record, trail::payload(&value))
-                .await
-                .map(Some),
+            Some(value) => {
+                let value = Some(value.slice_ref(trail::payload(&value)));
+                let envelope = LogRecord { value, ..record.original.clone() };
+                self.trail.read(settings, context, record, &envelope).await.map(Some)
+            }
             None if is_raw => self.connect.read(settings, &with_parsed_key(record), true),
             None => self.decode_converted(settings, record, hw),
         }
-    }
-
-    async fn decode_envelope(
-        &mut self,
-        settings: &Settings,
-        context: &dyn SinkContext,
-        record: &SinkRecord,
-        value: &[u8],
-    ) -> Result<DecodedEvent> {
-        let LogRecord { from, offset, key, headers, .. } = &record.original;
-        let mut event = ChangeEvent::decode(*offset, key.as_deref(), Some(value), headers)
-            .map_err(|error| unreadable(error.detail))?;
-        let is_trail = event.server() == Some(&from.topic);
-        let read = self.trail.read(settings, context, record, &mut event, is_trail, value).await?;
-
-        // This record reports lost changes that a snapshot replaces, so it has no effect of its own.
-        if TableEvent::of(&event) == TableEvent::Gap(Gap::NeedsSnapshot)
-            && !Gap::is_direct_copy(&event)
-        {
-            return Ok(DecodedEvent {
-                shape: read.shape.bare(),
-                operation: Operation::Ddl,
-                ..read
-            });
-        }
-        if record.is_raw() {
-            self.patterns.add(&record.original, &event, &read);
-        }
-        Ok(read)
     }
 
     fn decode_converted(

@@ -1,8 +1,7 @@
 //! Decodes topic records into row changes. Depends on the modules `settings` and `types`.
 //!
-//! `trail` decodes Highwater's own format, using the table descriptions in the schema topic, and
-//! `pattern` decodes the records that resemble an earlier one. `connect` decodes Kafka Connect
-//! values. All produce a [`DecodedEvent`], which `action` converts to an action on the target table
+//! `trail` takes Highwater's own format from the decoder that all copies share. `connect` decodes
+//! Kafka Connect values. Both produce a [`DecodedEvent`], which `action` converts to an action on the target table
 //! according to `write.mode`.
 
 mod action;
@@ -13,7 +12,6 @@ mod decoder;
 mod described;
 mod first_versions;
 mod identity;
-mod pattern;
 mod provenance;
 mod servicenow;
 mod shape;

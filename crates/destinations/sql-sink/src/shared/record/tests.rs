@@ -20,7 +20,7 @@ use crate::shared::settings::Settings;
 
 /// A test context that provides the description of one table, with the key `id` and the binary
 /// column `a`.
-pub(super) struct Log;
+struct Log;
 
 #[async_trait]
 impl SinkContext for Log {
@@ -203,7 +203,7 @@ fn insert(header_end: &str, envelope_end: &str) -> LogRecord {
 #[test]
 fn each_record_of_a_mixed_trail_is_read_in_its_own_format() {
     let settings = settings(&[]);
-    let mut decoder = ChangeDecoder::default();
+    let mut decoder = ChangeDecoder::new(&settings);
     let mut shape_of = |record: SinkRecord| {
         let hw = hw_header(&record.original.headers);
         let decoded = decoder.decode((&settings, &Log), &record, hw.as_ref()).now_or_never();
@@ -236,7 +236,7 @@ proptest! {
         records in prop::collection::vec(log_record(), 1..6),
     ) {
         let settings = settings(extra);
-        let mut decoder = ChangeDecoder::default();
+        let mut decoder = ChangeDecoder::new(&settings);
         for record in records.into_iter().filter_map(converted) {
             let hw = hw_header(&record.original.headers);
             match decoder.decode((&settings, &Log), &record, hw.as_ref()).now_or_never().unwrap() {

@@ -1,28 +1,28 @@
 //! Decodes Highwater's own record format, in which each column value is the text that the source
 //! database prints.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use highwater_cdc::apply::{
-    Cell as ImageCell, Descriptions, Members, decode_binary, is_source_envelope, row_id,
-};
-use highwater_cdc::decode::{ChangeEvent, Operation, key_columns, stated_format};
+use highwater_cdc::apply::{Rows, decode_binary};
+use highwater_cdc::batch::{Gap, TableChange, TableEvent, TableVersion, TrailDecoder};
+use highwater_cdc::decode::{Image, Operation, key_columns};
 use highwater_cdc::defaults;
-use highwater_connector::{Generation, SinkContext, SinkRecord, TableKey, schema_topic};
+use highwater_connector::{
+    Generation, Hw, JsonScanner, LogRecord, SinkContext, SinkRecord, schema_topic,
+};
 use memchr::memmem;
 use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::action::remove_placeholders;
 use super::decoder::header;
 use super::described::ShapeInputs;
-use super::{Cell, DecodedEvent, Provenance, Row, Shape};
+use super::{Cell, DecodedEvent, Provenance, Shape};
 use crate::error::{Result, code, stop, unreadable};
 use crate::shared::settings::Settings;
 use crate::shared::settings::naming::EnvelopeNames;
-use crate::shared::types::{Origin, SqlType};
+use crate::shared::types::{Origin, SqlType, Text};
 
 /// Returns true if `value` is a change envelope for an event without rows, such as a schema change.
 /// These envelopes are always JSON, whichever converter the source connector uses.
@@ -46,141 +46,191 @@ struct ShapeKey {
     /// Distinguishes equally named tables of several sources, whose topics a transform can merge.
     generation: Generation,
     table: String,
+    /// `None` if the record names no version that is described.
     version: Option<u32>,
     has_row_id: bool,
     has_rows: bool,
 }
 
-/// A reader of Highwater's own envelopes. It caches the table descriptions from schema topics, and
-/// the target table shapes derived from them.
-#[derive(Default)]
+/// The shape that the rows of one table version get.
+struct RowShape {
+    /// Keeps the address by which this entry is found from being used again.
+    _table: Arc<TableVersion>,
+    topic: Arc<str>,
+    shape: Arc<Shape>,
+    /// The table's column for each column of the shape.
+    positions: Vec<Option<usize>>,
+}
+
+impl RowShape {
+    fn new(table: &Arc<TableVersion>, topic: &Arc<str>, shape: Arc<Shape>) -> Self {
+        let mut positions = table.positions(&shape.fields);
+        positions.resize(shape.columns.len(), None);
+        Self { _table: Arc::clone(table), topic: Arc::clone(topic), shape, positions }
+    }
+
+    #[inline]
+    fn event(&self, change: &TableChange) -> Result<DecodedEvent> {
+        let rows = change.rows_in(&self.positions, |value| Text::from(value.text));
+        let Rows { before, after } = rows.map_err(unreadable)?;
+        let mut event = DecodedEvent { before, after, ..mark(change, Arc::clone(&self.shape)) };
+        if change.dialect() == Some(Origin::Oracle) {
+            binary_as_hex(&mut event)?;
+        }
+        Ok(event)
+    }
+}
+
+/// Returns the event of a change, without its rows.
+#[inline]
+fn mark(change: &TableChange, shape: Arc<Shape>) -> DecodedEvent {
+    DecodedEvent {
+        shape,
+        operation: change.operation(),
+        before: None,
+        after: None,
+        is_trail: change.is_from_trail(),
+        is_partial: change.lacks_values,
+    }
+}
+
+/// A reader of Highwater's own envelopes. It caches the shapes of their target tables.
 pub(super) struct EnvelopeReader {
-    descriptions: Descriptions,
+    decoder: TrailDecoder,
     shapes: HashMap<ShapeKey, Arc<Shape>>,
+    /// The shape of each table version's last row, by the version's address.
+    row_shapes: BTreeMap<usize, RowShape>,
 }
 
 impl EnvelopeReader {
+    pub(super) fn new(settings: &Settings) -> Self {
+        let decoder = TrailDecoder::new(&settings.placeholder);
+        Self { decoder, shapes: HashMap::new(), row_shapes: BTreeMap::new() }
+    }
+
+    pub(super) fn forget_tables(&mut self) {
+        self.decoder.forget_tables();
+        self.shapes.clear();
+        self.row_shapes.clear();
+    }
+
+    /// Reads a row that resembles an earlier one. Returns `None` if [`Self::read`] must read it.
+    #[inline]
+    pub(super) fn read_similar(
+        &mut self,
+        record: &LogRecord,
+        hw: &Hw,
+    ) -> Option<Result<DecodedEvent>> {
+        let change = self.decoder.decode_similar(record, hw)?;
+        let known = self.row_shapes.get(&Arc::as_ptr(change.table()?).addr())?;
+        (known.topic == record.from.topic).then(|| known.event(&change))
+    }
+
+    /// Reads `envelope`, which is the original of `record` with the value that transforms have left.
     pub(super) async fn read(
         &mut self,
         settings: &Settings,
         context: &dyn SinkContext,
         record: &SinkRecord,
-        event: &mut ChangeEvent<'_>,
-        is_trail: bool,
-        value: &[u8],
+        envelope: &LogRecord,
     ) -> Result<DecodedEvent> {
-        let row_id = row_id(event);
-        let format = stated_format(&record.original.headers);
-        let version = if is_source_envelope(format, value) { event.hw.table_version } else { None };
-        let table = event.table.take().unwrap_or_default();
-        let has_rows = event.envelope.before.or(event.envelope.after).is_some();
+        let change = self.decoder.decode(context, envelope).await?;
+        let change = change.map_err(|error| unreadable(error.detail))?;
+        let inputs = || shape_inputs(settings, &record.topic, &change, envelope);
+
+        if change.event() == TableEvent::SchemaChange {
+            let shape = match change.schema_change().map_err(unreadable)? {
+                Some(ddl) => inputs()?.changed_shape(ddl)?,
+                // The source has no ids, so the next row shows the change.
+                None => return Ok(mark(&change, inputs()?.bare_shape()?)),
+            };
+            return match header(envelope, defaults::HEADER) {
+                Some(json) if settings.is_exact_copy() && record.is_raw() => {
+                    Ok(mark(&change, with_defaults(&shape, json)?))
+                }
+                _ => Ok(mark(&change, shape)),
+            };
+        }
+
+        let table = change.named_table();
         let key = ShapeKey {
             topic: Arc::clone(&record.topic),
-            generation: event.hw.generation,
-            table,
-            version,
-            has_row_id: row_id.is_some(),
-            has_rows,
+            generation: change.generation(),
+            table: change.table_name().unwrap_or_default().to_owned(),
+            version: table.map(|table| table.description.version),
+            has_row_id: table.is_some_and(|table| table.has_row_id),
+            has_rows: change.has_rows(),
         };
-
-        let change =
-            event.schema_change().map_err(|_| unreadable("the schema change is not readable"))?;
-        let shape = match (change, self.shapes.get(&key)) {
-            (Some(change), _) => {
-                let shape =
-                    shape_inputs(settings, &key, event, is_trail, value)?.changed_shape(&change)?;
-                match header(&record.original, defaults::HEADER) {
-                    Some(json) if settings.is_exact_copy() && record.is_raw() => {
-                        with_defaults(&shape, json)?
-                    }
-                    _ => shape,
-                }
-            }
-            // The source has no ids, so the next row shows the change.
-            _ if event.operation == Operation::Ddl => {
-                shape_inputs(settings, &key, event, is_trail, value)?.bare_shape()?
-            }
-            (None, Some(known)) => Arc::clone(known),
-            (None, None) => {
-                let inputs = shape_inputs(settings, &key, event, is_trail, value)?;
-                let shape = self.shape(context, &inputs, &key.table, version).await?;
+        let shape = match self.shapes.get(&key) {
+            Some(known) => Arc::clone(known),
+            None => {
+                let shape = new_shape(context, &inputs()?, &change).await?;
                 Arc::clone(self.shapes.entry(key).or_insert(shape))
             }
         };
 
-        let is_base64 = shape.is_from_oracle();
-        let image = |image: Option<&RawValue>| -> Result<Option<Row>> {
-            let Some(image) = image else { return Ok(None) };
-            let mut row = shape.empty_row();
-            // Oracle's ROWID comes from the record's key.
-            for image in [Some(image), row_id].into_iter().flatten() {
-                fill_row(&mut row, &shape, image)?;
+        match table.filter(|_| change.has_rows()) {
+            Some(table) => self.row_shape(table, &record.topic, shape).event(&change),
+            // This record reports lost changes that a snapshot replaces, so it has no effect of its own.
+            None if change.event() == TableEvent::Gap(Gap::NeedsSnapshot) => {
+                Ok(DecodedEvent { operation: Operation::Ddl, ..mark(&change, shape.bare()) })
             }
-            Ok(Some(row))
-        };
-
-        let before = image(event.envelope.before)?;
-        let after = image(event.envelope.after)?;
-        let mut decoded = DecodedEvent {
-            shape,
-            operation: event.operation,
-            before,
-            after,
-            is_trail,
-            is_partial: !event.states.is_empty(),
-        };
-        if !event.states.is_empty() {
-            remove_placeholders(&mut decoded, &event.states, &settings.placeholder);
+            None => Ok(mark(&change, shape)),
         }
-
-        if is_base64 {
-            binary_as_hex(&mut decoded)?;
-        }
-        Ok(decoded)
     }
 
-    /// Returns the column layout for one version of a source table, from its description in the
-    /// schema topic. A missing description is an error only if the record contains rows.
-    async fn shape(
+    fn row_shape(
         &mut self,
-        context: &dyn SinkContext,
-        inputs: &ShapeInputs<'_>,
-        table: &str,
-        version: Option<u32>,
-    ) -> Result<Arc<Shape>> {
-        let topic = schema_topic(inputs.source.name.as_deref().unwrap_or_default());
-        let key = TableKey { table: table.to_owned(), version: version.unwrap_or_default() };
-        let known = self.descriptions.including(context, &topic, version.map(|_| &key)).await?;
-        match known.get(&key) {
-            Some(description) => {
-                if inputs.has_rows && !inputs.is_trail {
-                    inputs.check_earlier_names(description, known.values())?;
-                }
-                inputs.shape(description)
-            }
-            None if inputs.has_rows => Err(unreadable(format!(
-                "topic {topic} does not describe version {} of {table}",
-                key.version
-            ))),
-            None => inputs.bare_shape(),
+        table: &Arc<TableVersion>,
+        topic: &Arc<str>,
+        shape: Arc<Shape>,
+    ) -> &RowShape {
+        let new = || RowShape::new(table, topic, Arc::clone(&shape));
+        let known = self.row_shapes.entry(Arc::as_ptr(table).addr()).or_insert_with(new);
+        if !Arc::ptr_eq(&known.shape, &shape) {
+            *known = new();
         }
+        known
     }
+}
+
+/// Returns the shape for the version of a table that a record names. A missing description is an
+/// error only if the record contains rows.
+async fn new_shape(
+    context: &dyn SinkContext,
+    inputs: &ShapeInputs<'_>,
+    change: &TableChange,
+) -> Result<Arc<Shape>> {
+    let topic = schema_topic(inputs.source.name.as_deref().unwrap_or_default());
+    let Some(table) = change.named_table() else {
+        if !inputs.has_rows {
+            return inputs.bare_shape();
+        }
+        let table = change.table_name().unwrap_or_default();
+        return Err(unreadable(format!("topic {topic} does not describe its version of {table}")));
+    };
+
+    if inputs.has_rows && !inputs.is_trail && inputs.settings.has_field_lists() {
+        let all = context.table_descriptions(&topic).await?;
+        inputs.check_earlier_names(&table.described, all.iter())?;
+    }
+    inputs.shape(&table.described)
 }
 
 /// Collects the record metadata that is needed to build a `Shape`, such as the source table's names
 /// and the log position.
 fn shape_inputs<'a>(
     settings: &'a Settings,
-    key: &'a ShapeKey,
-    event: &ChangeEvent<'_>,
-    is_trail: bool,
-    value: &[u8],
+    topic: &'a str,
+    change: &TableChange,
+    envelope: &LogRecord,
 ) -> Result<ShapeInputs<'a>> {
     #[derive(Deserialize)]
     struct Envelope {
         source: Value,
     }
     let invalid = |_| unreadable("the envelope's source is not readable");
+    let value = envelope.value.as_deref().unwrap_or_default();
     let Envelope { source } = serde_json::from_slice(value).map_err(invalid)?;
     let provenance = Provenance::read(|name| match source.get(name)? {
         Value::Number(number) => Some(number.to_string()),
@@ -188,13 +238,13 @@ fn shape_inputs<'a>(
     });
     Ok(ShapeInputs {
         settings,
-        topic: &key.topic,
+        topic,
         source: EnvelopeNames::deserialize(source).map_err(invalid)?,
         provenance,
-        generation: event.hw.generation.to_string(),
-        is_trail,
-        has_row_id: key.has_row_id,
-        has_rows: key.has_rows,
+        generation: change.generation().to_string(),
+        is_trail: change.is_from_trail(),
+        has_row_id: change.table().is_some_and(|table| table.has_row_id),
+        has_rows: change.has_rows(),
     })
 }
 
@@ -214,7 +264,11 @@ fn with_defaults(shape: &Shape, json: &[u8]) -> Result<Arc<Shape>> {
 
     let Defaults { after } = serde_json::from_slice(json).map_err(|_| invalid())?;
     let mut row = shape.empty_row();
-    fill_row(&mut row, shape, after).map_err(|_| invalid())?;
+    for (field, json) in Image::parse(after).ok_or_else(invalid)?.0 {
+        if let Some(at) = shape.column_of(&field, 0).map_err(|_| invalid())? {
+            row[at] = Cell::read::<String>(&mut JsonScanner(json)).ok_or_else(invalid)?;
+        }
+    }
     let cells = shape.columns.iter().zip(row);
     let values = cells.filter_map(|(column, cell)| Some((column.id.clone()?, cell.text()?.into())));
     Ok(shape.modified(|shape| {
@@ -222,21 +276,6 @@ fn with_defaults(shape: &Shape, json: &[u8]) -> Result<Arc<Shape>> {
             identity.defaults = values.collect();
         }
     }))
-}
-
-/// Copies each member of the JSON row `image` into the cell of the matching column in `row`.
-fn fill_row(row: &mut Row, shape: &Shape, image: &RawValue) -> Result<()> {
-    for (guess, member) in Members::of(image).enumerate() {
-        let (field, cell) = member.map_err(|invalid| unreadable(invalid.to_string()))?;
-        if let Some(at) = shape.column_of(&field, guess)? {
-            row[at] = match cell {
-                ImageCell::Missing => Cell::Missing,
-                ImageCell::Null => Cell::Null,
-                ImageCell::Text(text) => Cell::Text(text.into()),
-            };
-        }
-    }
-    Ok(())
 }
 
 /// Converts Oracle's binary values from base64 to the hexadecimal form that the other sources write.

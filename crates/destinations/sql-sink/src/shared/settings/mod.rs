@@ -345,6 +345,11 @@ impl Settings {
             || self.included_fields.iter().any(names_field);
         is_included && !self.excluded_fields.iter().any(names_field)
     }
+
+    /// Returns true if [`Self::writes`] can leave a field out.
+    pub(crate) const fn has_field_lists(&self) -> bool {
+        !self.included_fields.is_empty() || !self.excluded_fields.is_empty()
+    }
 }
 
 /// Reads the secrets of a running task again. Outside a task, it has none.

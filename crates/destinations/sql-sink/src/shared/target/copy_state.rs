@@ -483,7 +483,7 @@ impl Target {
 
 #[cfg(test)]
 mod tests {
-    use highwater_keyed_sink as shared;
+    use highwater_sink_task::copy as shared;
 
     use super::CopyEvent::{Created, MissedChange, Missing, Skipped, SnapshotEnd};
     use super::*;

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use highwater_cdc::ReadReason;
 use highwater_connector::remedy::Advice;
 use highwater_connector::{LogRecord, TopicPartition};
-use highwater_keyed_sink::{Defect, Rereads};
+use highwater_sink_task::copy::{Defect, Rereads};
 use highwater_sink_task::{ReplacingRead, Reporter};
 use jiff::Timestamp;
 use tokio::time::timeout;

@@ -7,20 +7,16 @@
 //! A *cell* has the JSON of one column's value in one row, or `None` if that value is not known.
 //! SQL's NULL is a known value, whose JSON is `null`.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use highwater_connector::{ColumnStates, TableDescription, name_parts};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::value::JsonForm;
 use crate::decode::{ChangeEvent, Image, key_columns};
+use crate::rules::shape::is_placeholder;
 use crate::rules::{Aliases, Mask, Masks};
 use crate::schema::described_types::DescribedTypes;
 use crate::schema::{is_excluded, may_be_left_out};
-
-/// The default texts that sources send in place of a value.
-const PLACEHOLDERS: [&str; 2] = ["__debezium_unavailable_value", "__cdc_unavailable_value"];
 
 /// The JSON of each column's value, or `None` where a row lacks it.
 pub(super) type Cells<'a> = Vec<Option<&'a str>>;
@@ -250,18 +246,6 @@ fn may_have_custom_placeholder(old: Option<&str>, new: Option<&str>) -> bool {
     let is_old_filler = old == r#""""# || is_placeholder(old);
     // Only a string or an array can be a placeholder.
     new.starts_with(['"', '[']) && !is_placeholder(new) && !is_old_filler
-}
-
-/// Returns true for a default placeholder: as text, or as the Base64 or hexadecimal form of a
-/// binary value.
-fn is_placeholder(json: &str) -> bool {
-    let text = json.trim_matches('"');
-    PLACEHOLDERS.into_iter().any(|placeholder| {
-        let hex = base16ct::lower::encode_string(placeholder.as_bytes());
-        text == placeholder
-            || text == STANDARD.encode(placeholder)
-            || text.strip_prefix(r"\\x") == Some(hex.as_str())
-    })
 }
 
 #[cfg(test)]

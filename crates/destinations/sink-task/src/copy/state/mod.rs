@@ -12,11 +12,11 @@ mod histories;
 #[cfg(test)]
 mod tests;
 
-use highwater_sink_task::KeptRows;
+use highwater_cdc::batch::Gap;
 use serde::{Deserialize, Serialize};
 
 pub use self::histories::short_histories;
-use crate::event::Gap;
+use crate::KeptRows;
 
 /// A reason why a copy may differ from its table.
 ///
@@ -90,7 +90,9 @@ impl CopyState {
                 self.abandon_snapshot_with(Defect::SkippedChange);
             }
             // The trail lacks records, which may include rows of the running snapshot.
-            CopyEvent::Gap(Gap::NeedsSnapshot) => self.abandon_snapshot_with(Defect::Replaced),
+            CopyEvent::Gap(Gap::NeedsSnapshot | Gap::DirectCopy) => {
+                self.abandon_snapshot_with(Defect::Replaced);
+            }
             // Existing rows lack a new column's default. No row is lost, so the snapshot continues.
             CopyEvent::Gap(Gap::MissingDefault) => self.add_lasting_defect(Defect::Replaced),
             CopyEvent::Damaged(defect) => self.add_lasting_defect(defect),

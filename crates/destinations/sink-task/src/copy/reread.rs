@@ -15,8 +15,8 @@ use std::time::Duration;
 use highwater_connector::{SinkContext, SourceReads};
 use tokio::time::Instant;
 
+use super::Defect;
 use crate::Result;
-use crate::state::Defect;
 
 /// The pause between two requests for a table doubles within these limits.
 const FIRST_PAUSE: Duration = Duration::from_secs(15);
@@ -88,7 +88,7 @@ impl Rereads {
     }
 
     /// Lets a table be requested at once, because the cause of its defect has gone.
-    pub(crate) fn end_pause(&mut self, table: &str) {
+    pub fn end_pause(&mut self, table: &str) {
         self.requests.remove(table);
     }
 

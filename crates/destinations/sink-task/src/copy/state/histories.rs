@@ -1,8 +1,9 @@
 //! Lists sequences of events for tests. A sink that stores its own form of `CopyState` applies each
 //! sequence to both, and compares the outcomes.
 
+use highwater_cdc::batch::Gap;
+
 use super::{CopyEvent, Defect};
-use crate::event::Gap;
 
 const MAX_LENGTH: usize = 6;
 

@@ -10,9 +10,9 @@ use std::collections::BTreeMap;
 use highwater_cdc::source::{CodedWarning, warning_code};
 use highwater_connector::remedy::{Action, Advice, DISCARDS};
 use highwater_connector::{Fact, advice};
-use highwater_sink_task::{KeptRows, SWEPT_ROWS_FACT, kept_rows_facts};
 
-use crate::state::{CopyState, Defect};
+use super::{CopyState, Defect};
+use crate::{KeptRows, SWEPT_ROWS_FACT, kept_rows_facts};
 
 const MAX_WARNINGS: usize = 10;
 
@@ -111,7 +111,7 @@ impl<'a> CopyStatus<'a> {
     }
 
     /// Lists a table among the incomplete ones, for a cause of the sink's own.
-    pub(crate) fn add_incomplete(&mut self, table: &'a str) {
+    pub fn add_incomplete(&mut self, table: &'a str) {
         if !self.incomplete.contains(&table) {
             self.incomplete.push(table);
         }
@@ -142,7 +142,7 @@ impl<'a> CopyStatus<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::CopyEvent;
+    use crate::copy::CopyEvent;
 
     #[test]
     fn the_remedy_for_a_partial_row_has_the_statement_of_its_own_table() {
