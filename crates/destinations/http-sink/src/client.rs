@@ -70,7 +70,8 @@ impl Client {
             Ok(response) => response,
             Err(why) => {
                 let failed = Response::failed(Outcome::Retry(Cause::NoAnswer), why);
-                return Response { method: method.to_string(), ..failed };
+                let latency = Some(began.elapsed());
+                return Response { method: method.to_string(), latency, ..failed };
             }
         };
         let latency = began.elapsed();

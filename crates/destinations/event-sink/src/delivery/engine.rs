@@ -344,6 +344,7 @@ impl Engine {
         let Sent { mut outcome, retry_after, attempt } =
             request.send(&*self.transport, Some(&*self.context)).await;
         self.context.note_attempt(attempt.clone(), RecentRequest::content(self, request));
+        // Such a failure says nothing about the receiver or the record, so it does not count.
         if outcome == Outcome::Retry(Cause::StaleSecret) {
             return (outcome, attempt);
         }

@@ -526,6 +526,7 @@ impl Encoder {
                 let key = part.old_key.as_ref().map(String::as_bytes).or(change.key);
                 rewritten = Some(SinkRecord::raw(rewrite::record(original, key, change, format)?));
             }
+            // The id, the address and the body may use only `shown`, which lacks the masked values.
             let shown = rewritten.as_ref().unwrap_or(record);
             let mut content = self.content((shown, self.is_raw(shown)), Some(change), topic_id)?;
             if part.is_notice(settings) {
@@ -560,7 +561,7 @@ impl Encoder {
         aliases: Option<&Aliases>,
     ) -> Result<(), String> {
         let settings = &*self.settings;
-        if settings.masks.is_empty() || settings.layout().routing < Routing::SeparatesDeletes {
+        if settings.masks.is_empty() {
             return Ok(());
         }
 
