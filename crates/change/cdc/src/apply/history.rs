@@ -1,7 +1,8 @@
 //! The columns that describe a change in an append-only history table.
 
-use super::{Cell, Rows, SqlType, key_text};
+use super::{Cell, Rows, key_text};
 use crate::decode::Operation;
+use crate::types::SqlType;
 
 /// The columns that `write.mode=history` adds.
 pub const HISTORY_COLUMNS: [(&str, SqlType); 6] = [

@@ -24,5 +24,4 @@ pub use record::{ROW_ID, has_source_text, is_source_envelope, row_id};
 pub use rows::Rows;
 pub(crate) use rows::is_default_placeholder;
 
-pub use crate::types::{ColumnType, SqlType, dialect_of, split_type};
 pub use pattern::{EnvelopePatterns, EnvelopeRows};

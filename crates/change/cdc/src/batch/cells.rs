@@ -192,6 +192,7 @@ impl StoredRows {
         let mut rows = self.rows((0..self.width).map(Some), |value| value);
         rows.remove_placeholders(&table.names, states, placeholder);
 
+        // `rows` has exactly the sides that have a start, in the same order.
         let mut missing = Vec::new();
         for (start, row) in self.starts.iter().flatten().zip(rows.before.iter().chain(&rows.after))
         {

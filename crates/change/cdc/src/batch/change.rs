@@ -3,19 +3,17 @@
 use std::sync::Arc;
 
 use highwater_connector::{
-    CascadeColumn, ConnectorError, Dialect, Generation, JsonScanner, LogRecord, NO_CASCADE_HEADER,
-    SinkContext, TableDescription, TableKey, schema_topic,
+    CascadeColumn, Dialect, Generation, JsonScanner, LogRecord, NO_CASCADE_HEADER, TableDescription,
 };
 use serde::Deserialize;
 
 use super::cells::{Side, StoredRows, TrailValue};
 use super::table::TableVersion;
-use crate::apply::{
-    EnvelopeRows, Rows, dialect_of, is_source_envelope, reached_keys, row_id, runs_action,
-};
+use crate::apply::{EnvelopeRows, Rows, is_source_envelope, reached_keys, row_id, runs_action};
 use crate::decode::{ChangeEvent, Operation, key_columns, stated_format};
 use crate::rules::events::FilterTransition;
 use crate::schema::{CHANGES_REPLACED, SchemaChange};
+use crate::types::dialect_of;
 use crate::{DirectSinks, defaults, header_names};
 
 const UNDESCRIBED_ROW: &str = "it has no row of a described table";
@@ -83,9 +81,9 @@ pub(super) struct Subject {
     operation: Operation,
     event: TableEvent,
     generation: Generation,
-    pub(super) is_from_trail: bool,
+    is_from_trail: bool,
     has_source_text: bool,
-    pub(super) has_rows: bool,
+    has_rows: bool,
 }
 
 /// Returns the kind of the source that wrote an envelope.
@@ -307,20 +305,20 @@ impl TableChange {
         self.subject.name.as_deref()
     }
 
-    /// Returns the version by which the cells are numbered. A mark whose own version is not described
-    /// has the table's newest one.
+    /// Returns the version of the table that the record names.
+    pub(super) fn version(&self) -> Option<u32> {
+        self.subject.version
+    }
+
+    /// Returns that version, if it was described when the record was decoded. The description of a
+    /// row always is, but that of a mark can follow: [`Descriptions`](super::Descriptions) looks again.
     pub fn table(&self) -> Option<&Arc<TableVersion>> {
         self.subject.table.as_ref()
     }
 
-    /// Returns [`Self::table`] if it is the version that the record names.
-    pub fn named_table(&self) -> Option<&Arc<TableVersion>> {
-        self.table().filter(|table| self.subject.version == Some(table.description.version))
-    }
-
-    /// Returns [`Self::table`], unless it was dropped and another table has taken its name.
-    pub fn present_table(&self) -> Option<&Arc<TableVersion>> {
-        self.table().filter(|table| !table.description.identity.is_displaced)
+    /// Returns the table of a record with rows, unless another table has taken its name.
+    pub fn table_of_rows(&self) -> Option<&Arc<TableVersion>> {
+        self.table().filter(|table| self.has_rows() && !table.stored.identity.is_displaced)
     }
 
     /// Returns the rows, with a cell for each column of [`Self::table`]. A mark has none.
@@ -373,25 +371,6 @@ impl TableChange {
             Content::Empty | Content::Rows(_) => Ok(None),
             Content::Invalid(reason) => Err(reason),
         }
-    }
-
-    /// Returns the description that a schema change leads to. Unlike the change, it lists the excluded
-    /// columns. Returns `None` if the source has not stored it yet.
-    ///
-    /// # Errors
-    /// If the schema topic of `trail` cannot be read.
-    pub async fn description_after(
-        &self,
-        context: &dyn SinkContext,
-        trail: &str,
-    ) -> Result<Option<TableDescription>, ConnectorError> {
-        let Content::Schema(change) = &self.content else { return Ok(None) };
-        let key = TableKey { table: change.table.clone(), version: change.version };
-        if let Some(table) = self.table().filter(|table| table.described.key() == key) {
-            return Ok(Some(TableDescription::clone(&table.described)));
-        }
-        let all = context.table_descriptions(&schema_topic(trail)).await?;
-        Ok(all.into_iter().rfind(|description| description.key() == key))
     }
 
     /// Returns the tables that the change may have altered through foreign keys, without any record.

@@ -72,12 +72,9 @@ impl TrailDecoder {
 
         let known = tables_of(&mut self.generations, event.hw.generation);
         let mut subject = Subject::of(record, &event);
-        // A message for an outbox names a table that does not exist.
-        if TrailMessage::of(headers).is_none() {
-            match known.describe(context, &event, &subject).await? {
-                Some(description) => known.attach(&mut subject, description, record, &event),
-                None => subject.read_dialect(record),
-            }
+        match known.describe(context, record, &event, subject.version).await? {
+            Some(description) => known.attach(&mut subject, description, record, &event),
+            None => subject.read_dialect(record),
         }
 
         let subject = Arc::new(subject);
@@ -97,29 +94,21 @@ fn tables_of(all: &mut Vec<(Generation, KnownTables)>, generation: Generation) -
 }
 
 impl KnownTables {
-    /// Finds the description of the version that a record names. A trail's mark need not name one, or
-    /// can precede its description, and then gets the table's newest.
+    /// Finds the description of the version that a record names.
     async fn describe(
         &mut self,
         context: &dyn SinkContext,
+        record: &LogRecord,
         event: &ChangeEvent<'_>,
-        subject: &Subject,
+        version: Option<u32>,
     ) -> Result<Option<Arc<TableDescription>>, ConnectorError> {
-        let takes_newest = subject.is_from_trail && !subject.has_rows;
-        let table = event.qualified_table().filter(|_| takes_newest || subject.version.is_some());
-        let Some(table) = table else { return Ok(None) };
+        // A message for an outbox names a table that does not exist.
+        let table = event.qualified_table().filter(|_| TrailMessage::of(&record.headers).is_none());
+        let Some((table, version)) = table.zip(version) else { return Ok(None) };
 
-        let key = TableKey { table: table.to_owned(), version: subject.version.unwrap_or(0) };
+        let key = TableKey { table: table.to_owned(), version };
         let topic = schema_topic(event.server().unwrap_or_default());
-        let known = self.descriptions.including(context, &topic, &key).await?;
-        let mut found = known.get(&key);
-        if found.is_none() && takes_newest {
-            // A displaced description is that of a dropped table whose name another table has taken.
-            let versions =
-                known.values().filter(|it| it.table == table && !it.identity.is_displaced);
-            found = versions.max_by_key(|it| it.version);
-        }
-        Ok(found.cloned())
+        Ok(self.descriptions.including(context, &topic, &key).await?.get(&key).cloned())
     }
 
     /// Gives `subject` the version that `description` describes, and its dialect.
@@ -133,7 +122,7 @@ impl KnownTables {
         let is_keyed_by_row_id = row_id(event).is_some();
         let key = (description.key(), is_keyed_by_row_id);
         if let Some(table) = self.versions.get(&key) {
-            if Arc::ptr_eq(&table.described, &description) {
+            if Arc::ptr_eq(&table.stored, &description) {
                 subject.dialect = table.dialect;
                 subject.table = Some(Arc::clone(table));
                 return;

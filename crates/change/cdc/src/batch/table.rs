@@ -11,8 +11,8 @@ use crate::schema::is_excluded;
 #[derive(Debug)]
 pub struct TableVersion {
     /// The description as the schema topic has it.
-    pub described: Arc<TableDescription>,
-    /// The description without its excluded columns. With `has_row_id`, its last column is the ROWID.
+    pub stored: Arc<TableDescription>,
+    /// The description by which cells are numbered. It lacks the excluded columns. With `has_row_id`, its last column is the ROWID.
     pub description: TableDescription,
     /// The kind of the source, if its records name a known one.
     pub dialect: Option<Dialect>,
@@ -27,14 +27,14 @@ pub struct TableVersion {
 impl TableVersion {
     /// Creates a version. `is_keyed_by_row_id` says that the keys of its records are ROWIDs.
     pub fn new(
-        described: impl Into<Arc<TableDescription>>,
+        stored: impl Into<Arc<TableDescription>>,
         dialect: Option<Dialect>,
         is_keyed_by_row_id: bool,
     ) -> Self {
-        let described = described.into();
-        let mut description = TableDescription::clone(&described);
+        let stored = stored.into();
+        let mut description = TableDescription::clone(&stored);
         let columns = &mut description.columns;
-        columns.retain(|column| !is_excluded(&described.identity, column));
+        columns.retain(|column| !is_excluded(&stored.identity, column));
 
         let has_row_id = is_keyed_by_row_id && !columns.iter().any(|column| column.key);
         if has_row_id {
@@ -42,7 +42,7 @@ impl TableVersion {
         }
         let names = columns.iter().map(|column| column.name.clone()).collect();
         let key = (0..columns.len()).filter(|at| columns[*at].key).collect();
-        Self { described, description, dialect, has_row_id, names, key }
+        Self { stored, description, dialect, has_row_id, names, key }
     }
 
     /// Returns the index of each of `names` among the columns, for
@@ -69,6 +69,6 @@ impl TableVersion {
 
     /// Returns true if the description has the column, even as an excluded one.
     pub(super) fn describes(&self, name: &str) -> bool {
-        self.described.columns.iter().any(|column| column.name == name)
+        self.stored.columns.iter().any(|column| column.name == name)
     }
 }

@@ -1,6 +1,8 @@
 //! Tests the decoder on records in the sources' format, and on damaged ones.
 
+use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::{Context, Poll, Waker};
 
 use async_trait::async_trait;
 use highwater_connector::{
@@ -88,6 +90,13 @@ fn change_record(op: &str, before: &str, after: &str) -> LogRecord {
     record(&format!(r#"{{"before":{before},"after":{after},"source":{source},"op":"{op}"}}"#))
 }
 
+/// Returns the result of a future that only reads a [`SchemaTopic`], which never waits.
+fn at_once<T>(future: impl Future<Output = T>) -> T {
+    let mut context = Context::from_waker(Waker::noop());
+    let Poll::Ready(result) = pin!(future).poll(&mut context) else { unreachable!() };
+    result
+}
+
 /// A decoder with its schema topic.
 struct Sink {
     decoder: TrailDecoder,
@@ -112,11 +121,7 @@ impl Sink {
         if let Some(change) = self.decode_similar(record) {
             return Some(change);
         }
-        // The schema topic answers at once, so one poll is enough.
-        let decoding = std::pin::pin!(self.decoder.decode(&self.topic, record));
-        let mut context = std::task::Context::from_waker(std::task::Waker::noop());
-        let std::task::Poll::Ready(decoded) = decoding.poll(&mut context) else { unreachable!() };
-        decoded.unwrap().ok()
+        at_once(self.decoder.decode(&self.topic, record)).unwrap().ok()
     }
 
     /// Returns the rows of a record as `old -> new`, with `_` for a missing value, or their error.
@@ -201,15 +206,37 @@ fn a_bad_row_keeps_its_table() {
 }
 
 #[test]
+fn a_writer_finds_the_description_that_follows_a_mark() {
+    let mut sink = Sink::new([]);
+    let mark = sink.decode(&change_record("t", "null", "null")).unwrap();
+    assert_eq!((mark.event(), mark.dialect()), (TableEvent::Truncate, Some(Dialect::Oracle)));
+
+    sink.topic.descriptions = vec![description(1, &["id"]), description(2, &["id"])];
+    let named = at_once(Descriptions::default().named_by(&sink.topic, "n", &mark));
+    let present = at_once(Descriptions::default().present(&sink.topic, "n", &mark));
+    assert_eq!([named, present].map(|found| found.unwrap().unwrap().version), [1, 1]);
+}
+
+#[test]
 fn only_a_mark_takes_the_newest_version_in_place_of_its_own() {
     let mut sink = Sink::new([description(2, &["id"]), description(3, &["id"])]);
-    let mark = sink.decode(&change_record("t", "null", "null")).unwrap();
-    assert_eq!(mark.table().unwrap().description.version, 3);
-    assert_eq!((mark.event(), mark.dialect()), (TableEvent::Truncate, Some(Dialect::Oracle)));
-    assert!(mark.named_table().is_none());
+    let mut version_of = |record| {
+        let change = sink.decode(&record).unwrap();
+        let found = at_once(Descriptions::default().present(&sink.topic, "n", &change));
+        found.unwrap().map(|description| description.version)
+    };
+    assert_eq!(version_of(change_record("t", "null", "null")), Some(3));
+    assert_eq!(version_of(change_record("c", "null", r#"{"id":1}"#)), None);
+}
 
-    let row = change_record("c", "null", r#"{"id":1}"#);
-    assert_eq!(sink.rows(&row), "it has no row of a described table");
+#[test]
+fn a_record_that_names_no_version_reads_no_description() {
+    let mut mark = change_record("t", "null", "null");
+    mark.headers[0].1 = r#"{"v":1,"g":"01","pos":"1","i":0}"#.into();
+
+    let mut sink = Sink::with_columns(&["id"]);
+    assert!(sink.decode(&mark).unwrap().table().is_none());
+    assert_eq!(sink.topic.reads.into_inner(), 0);
 }
 
 #[test]

@@ -11,7 +11,7 @@ use super::{Conversion, DeclaredType, Mask};
 /// in which a source must supply its values.
 ///
 /// It says how a source encodes the values, which can depend on its settings, and histories store
-/// it. Rules and destinations decide by [`DataType`](crate::types::DataType), which depends only on
+/// it. Destinations decide by [`DataType`](crate::types::DataType), which depends only on
 /// the column and can gain types without changing a stored format.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

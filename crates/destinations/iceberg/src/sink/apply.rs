@@ -15,7 +15,7 @@ mod servicenow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_cdc::batch::{Gap, TableChange, TableEvent, TableVersion};
+use highwater_cdc::batch::{Descriptions, Gap, TableChange, TableEvent, TableVersion};
 use highwater_cdc::decode::Operation;
 use highwater_connector::{ConnectorError, Generation, LogRecord, SinkContext, SinkRecord};
 use highwater_sink_task::{Reporter, offer_id};
@@ -38,6 +38,7 @@ pub(super) struct Applier {
     runtime: Handle,
     /// The generation of the source to which the table ids and versions below belong.
     generation: Option<Generation>,
+    descriptions: Descriptions,
     /// The layout of each table's last row.
     layouts: BTreeMap<String, Arc<TableVersion>>,
     /// Parent rows whose foreign key actions have not run yet.
@@ -60,7 +61,7 @@ struct Change<'a> {
 
 /// Returns false for a dropped table, and for one whose rows arrive under its parent's name.
 fn has_own_rows(table: &TableVersion) -> bool {
-    !table.described.identity.is_dropped && !table.described.columns.is_empty()
+    !table.stored.identity.is_dropped && !table.stored.columns.is_empty()
 }
 
 impl Applier {
@@ -75,6 +76,7 @@ impl Applier {
             context,
             runtime,
             generation: None,
+            descriptions: Descriptions::default(),
             layouts: BTreeMap::new(),
             waiting: None,
             inquiry: SourceRequests::default(),
@@ -86,6 +88,7 @@ impl Applier {
 
     pub(super) fn apply(&mut self, record: &LogRecord, event: &TableChange) -> Result<()> {
         if self.generation.replace(event.generation()) != Some(event.generation()) {
+            self.descriptions = Descriptions::default();
             self.layouts.clear();
             self.displaced.clear();
             self.attached.clear();
@@ -203,11 +206,21 @@ impl Applier {
         }
     }
 
+    /// Returns the version of the table that a record names.
+    fn named_table(&mut self, change: Change<'_>) -> Result<Option<Arc<TableVersion>>> {
+        let Change { record, event, .. } = change;
+        if let Some(table) = event.table() {
+            return Ok(Some(Arc::clone(table)));
+        }
+        let found = self.descriptions.named_by(&*self.context, &record.from.topic, event);
+        let description = self.runtime.block_on(found)?;
+        Ok(description.map(|it| Arc::new(TableVersion::new(it, event.dialect(), false))))
+    }
+
     fn layout_of_row(&mut self, change: Change<'_>) -> Result<Arc<TableVersion>> {
-        let layout = change.event.named_table().filter(|it| !it.described.columns.is_empty());
+        let layout = self.named_table(change)?.filter(|it| !it.stored.columns.is_empty());
         let layout =
             layout.ok_or_else(|| bad_record("the schema topic describes no columns for it"))?;
-        let layout = Arc::clone(layout);
         if self.layouts.get(change.table).is_some_and(|known| Arc::ptr_eq(known, &layout)) {
             return Ok(layout);
         }
@@ -328,8 +341,8 @@ impl Applier {
             return Ok(());
         }
         let is_removed = self.lake.state.ledger.entry(change.table).is_removed;
-        match change.event.named_table().filter(|table| !is_removed && has_own_rows(table)) {
-            Some(table) => self.register(change, table),
+        match self.named_table(change)?.filter(|table| !is_removed && has_own_rows(table)) {
+            Some(table) => self.register(change, &table),
             None => self.lake.open(change.table, None),
         }
     }

@@ -1,6 +1,7 @@
 //! Maps source types to Iceberg types, and converts the source's text to their values.
 
-use highwater_cdc::apply::{SqlType, decode_binary, significant};
+use highwater_cdc::apply::{decode_binary, significant};
+use highwater_cdc::types::SqlType;
 use highwater_connector::Dialect;
 use jiff::civil::{Date, date};
 

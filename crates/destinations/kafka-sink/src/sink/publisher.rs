@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use highwater_cdc::batch::TableChange;
+use highwater_cdc::batch::{Descriptions, TableChange};
 use highwater_cdc::decode::Operation;
 use highwater_connect_data::DataError;
 use highwater_connector::remedy::TASK_RETRIES;
@@ -70,6 +70,7 @@ pub(crate) struct Publisher {
     pub(super) encoder: Option<TopicEncoder>,
     /// The generation to which the cached versions belong.
     generation: Option<Generation>,
+    descriptions: Descriptions,
     key_finder: KeyFinder,
     /// The version of each table that was used last.
     layouts: HashMap<String, (Arc<TableDescription>, Arc<TopicLayout>)>,
@@ -148,6 +149,7 @@ impl Publisher {
             rejection: None,
             encoder: None,
             generation: None,
+            descriptions: Descriptions::default(),
             key_finder: KeyFinder::default(),
             layouts: HashMap::new(),
         }
@@ -194,15 +196,16 @@ impl Publisher {
         event: &TrailChange<'_>,
     ) -> Result<Option<Arc<TopicLayout>>> {
         if self.generation.replace(event.generation()) != Some(event.generation()) {
+            self.descriptions = Descriptions::default();
             self.key_finder = KeyFinder::default();
             self.layouts.clear();
             self.encoder = None;
         }
 
-        let Some(table) = event.present_table() else { return Ok(None) };
-        let description = &table.described;
-        if let Some((described, layout)) = self.layouts.get(&description.table)
-            && Arc::ptr_eq(described, description)
+        let found = self.descriptions.present(&*self.context, &self.trail.topic, event).await?;
+        let Some(description) = &found else { return Ok(None) };
+        if let Some((stored, layout)) = self.layouts.get(&description.table)
+            && Arc::ptr_eq(stored, description)
         {
             return Ok(Some(Arc::clone(layout)));
         }

@@ -195,7 +195,7 @@ impl<C: Cache> Invalidator<C> {
         outdated: &mut Outdated,
     ) -> Result<()> {
         let source = table.description.table.clone();
-        let layout = Layout::new(self.copy_name(&source), Arc::clone(&table.described));
+        let layout = Layout::new(self.copy_name(&source), Arc::clone(&table.stored));
         // The earlier versions are fetched only if the present name has no template.
         let mut ids = self.ids_of(&layout, &[]);
         if ids == Ok(None) {
@@ -245,7 +245,7 @@ impl<C: Cache> Invalidator<C> {
         change: &TableChange,
         outdated: &mut Outdated,
     ) -> Result<AffectedKeys> {
-        let Some(table) = change.present_table().filter(|_| change.has_rows()) else {
+        let Some(table) = change.table_of_rows() else {
             return Ok(AffectedKeys::Unknown);
         };
         let source = &table.description.table;

@@ -33,16 +33,16 @@ pub(super) struct Layout {
     /// The description, without the excluded columns.
     pub(super) description: TableDescription,
     /// The description as the schema topic has it.
-    described: Arc<TableDescription>,
+    stored: Arc<TableDescription>,
     pub(super) fields: Vec<Field>,
     writers: Vec<MemberWriter>,
     key_positions: Vec<usize>,
 }
 
 impl Layout {
-    pub(super) fn new(name: String, described: impl Into<Arc<TableDescription>>) -> Self {
-        let described = described.into();
-        let mut description = TableDescription::clone(&described);
+    pub(super) fn new(name: String, stored: impl Into<Arc<TableDescription>>) -> Self {
+        let stored = stored.into();
+        let mut description = TableDescription::clone(&stored);
         description.columns = delivered_columns(&description);
         let columns = &description.columns;
         let types = DescribedTypes::of(&description);
@@ -56,13 +56,13 @@ impl Layout {
             writers: writers.collect(),
             key_positions: (0..columns.len()).filter(|at| columns[*at].key).collect(),
             description,
-            described,
+            stored,
         }
     }
 
     /// Returns true if the layout has the columns by which the cells of `table` are numbered.
     pub(super) fn is_of(&self, table: &TableVersion) -> bool {
-        Arc::ptr_eq(&self.described, &table.described)
+        Arc::ptr_eq(&self.stored, &table.stored)
     }
 
     pub(super) const fn has_key(&self) -> bool {

@@ -11,7 +11,7 @@
 
 use std::sync::Arc;
 
-use highwater_cdc::batch::{TableChange, TableEvent, TableVersion};
+use highwater_cdc::batch::{TableChange, TableEvent};
 use highwater_cdc::schema::{SchemaAction, SchemaChange};
 use highwater_connector::TableDescription;
 use highwater_sink_task::copy::{CopyEvent, Defect};
@@ -40,9 +40,8 @@ impl<S: KeyedStore> KeyedWriter<S> {
     }
 
     /// Returns the layout of a version, or `None` if its description has no columns.
-    fn described_layout(&self, table: &TableVersion) -> Option<Layout> {
-        let has_columns = !table.described.columns.is_empty();
-        has_columns.then(|| self.layout_of(Arc::clone(&table.described)))
+    fn described_layout(&self, description: Arc<TableDescription>) -> Option<Layout> {
+        (!description.columns.is_empty()).then(|| self.layout_of(description))
     }
 
     /// Returns the layout of a row, which its copy then follows.
@@ -50,7 +49,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
         &mut self,
         change: &TableChange,
     ) -> Result<Option<Arc<Layout>>> {
-        let Some(table) = change.present_table().filter(|_| change.has_rows()) else {
+        let Some(table) = change.table_of_rows() else {
             return Ok(None);
         };
         let source = &table.description.table;
@@ -58,7 +57,9 @@ impl<S: KeyedStore> KeyedWriter<S> {
             return Ok(Some(Arc::clone(known)));
         }
 
-        let Some(layout) = self.described_layout(table) else { return Ok(None) };
+        let Some(layout) = self.described_layout(Arc::clone(&table.stored)) else {
+            return Ok(None);
+        };
         Box::pin(self.follow(&layout)).await?;
         // A layer is a store that joins rows to documents. It must know the columns of the next rows.
         if let Some(layer) = self.store.layer() {
@@ -75,7 +76,9 @@ impl<S: KeyedStore> KeyedWriter<S> {
     pub(super) async fn copy_of_mark(&mut self, mark: &TableChange) -> Result<Option<String>> {
         let Some(source) = mark.table_name() else { return Ok(None) };
         let kind = mark.event();
-        let layout = mark.present_table().and_then(|table| self.described_layout(table));
+        let description =
+            self.descriptions.present(&*self.context, &self.trail.topic, mark).await?;
+        let layout = description.and_then(|description| self.described_layout(description));
 
         if let Some(layout) = &layout {
             match kind {
@@ -146,11 +149,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
     }
 
     /// Applies a `ddl` record.
-    pub(super) async fn alter(
-        &mut self,
-        record: &TableChange,
-        change: &SchemaChange,
-    ) -> Result<()> {
+    pub(super) async fn alter(&mut self, change: &SchemaChange) -> Result<()> {
         self.note_removed_partition(change);
         if change.columns.is_empty() {
             // A change without columns is that of a partition whose rows arrive under the name of
@@ -159,8 +158,8 @@ impl<S: KeyedStore> KeyedWriter<S> {
             return self.remove_where(|it| id.is_some() && it.id == *id).await;
         }
 
-        let stored = record.description_after(&*self.context, &self.trail.topic).await?;
-        let description = stored.unwrap_or_else(|| change.description());
+        let stored = self.descriptions.after(&*self.context, &self.trail.topic, change).await?;
+        let description = stored.unwrap_or_else(|| Arc::new(change.description()));
         if change.actions.contains(&SchemaAction::TableDropped) {
             // Another table takes this one's place: its copy from an online schema change (rebuilt),
             // or one that already has its name (displaced). The documents stay until that is read.

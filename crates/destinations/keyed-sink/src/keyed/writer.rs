@@ -61,7 +61,7 @@ pub struct KeyedWriter<S> {
     pub(super) context: Arc<dyn SinkContext>,
     pub(super) reporter: Reporter,
     pub(super) selection: Selection,
-    /// The descriptions in which the former names of tables are looked up.
+    /// The descriptions of marks, and of the former names of tables.
     pub(super) descriptions: Descriptions,
     /// The layout that each copy is known to follow, by the table's name in the source.
     pub(super) layouts: HashMap<String, Arc<Layout>>,
@@ -146,7 +146,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
                 mark.schema_change().map_err(|why| ApplyError::BadRecord(why.to_owned()))?;
             // Without a structured change, the next row shows the new columns.
             if let Some(change) = change {
-                self.alter(mark, change).await?;
+                self.alter(change).await?;
             }
             return Ok(());
         }

@@ -31,7 +31,7 @@ impl Reader for SqlReader {
     }
 
     fn start_generation(&mut self) {
-        self.decoder.start_generation();
+        self.decoder.start_generation(&self.settings);
     }
 
     async fn read(

@@ -5,9 +5,10 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use highwater_cdc::apply::{ColumnType, reached_keys};
+use highwater_cdc::apply::reached_keys;
 use highwater_cdc::batch::TableVersion;
 use highwater_cdc::decode::Operation;
+use highwater_cdc::types::ColumnType;
 use highwater_connector::{Cascade, KeyAction};
 
 use super::{Applier, Change, Defect, Mirror, Result, Rows};

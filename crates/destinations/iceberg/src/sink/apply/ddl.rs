@@ -109,9 +109,9 @@ impl Applier {
         &mut self,
         change: Change<'_>,
         ddl: &SchemaChange,
-    ) -> Result<TableDescription> {
+    ) -> Result<Arc<TableDescription>> {
         for _ in 0..DESCRIPTION_ATTEMPTS {
-            let stored = change.event.description_after(&*self.context, &change.record.from.topic);
+            let stored = self.descriptions.after(&*self.context, &change.record.from.topic, ddl);
             if let Some(description) = self.runtime.block_on(stored)? {
                 return Ok(description);
             }
@@ -122,7 +122,7 @@ impl Applier {
         if let Some(earlier) = ddl.table_id.as_ref().and_then(|id| known.remove(id)) {
             description.identity.hidden = earlier.identity.hidden;
         }
-        Ok(description)
+        Ok(Arc::new(description))
     }
 
     /// Records a defect for a partitioned table whose copy still has the rows of a detached or dropped

@@ -46,7 +46,7 @@ impl Applier {
     }
 
     fn begin_rebuild(&mut self, mark: Change<'_>) -> Result<()> {
-        let Some(table) = mark.event.named_table().filter(|it| has_own_rows(it)) else {
+        let Some(table) = self.named_table(mark)?.filter(|it| has_own_rows(it)) else {
             return Ok(());
         };
 
@@ -62,7 +62,7 @@ impl Applier {
                 && mirror.checkpoint.mapping.columns.iter().any(|it| it.name == ROW_ID);
         }
 
-        let layout = TableVersion::new(Arc::clone(&table.described), table.dialect, has_row_id);
+        let layout = TableVersion::new(Arc::clone(&table.stored), table.dialect, has_row_id);
         if !has_damage && !self.lake.needs_replacement(mark.table, &layout)? {
             return Ok(());
         }

@@ -73,11 +73,10 @@ impl ChangeDecoder {
     }
 
     /// Forgets the table descriptions, whose versions a new generation may use again.
-    pub(crate) fn start_generation(&mut self) {
+    pub(crate) fn start_generation(&mut self, settings: &Settings) {
         // The generations alternate on a topic that several connectors write.
         let tables = std::mem::take(&mut self.connect.tables);
-        self.trail.forget_tables();
-        self.connect = ConnectReader::default();
+        *self = Self::new(settings);
         self.connect.tables = tables;
     }
 

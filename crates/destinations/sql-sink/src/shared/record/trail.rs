@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use highwater_cdc::apply::{Rows, decode_binary};
-use highwater_cdc::batch::{Gap, TableChange, TableEvent, TableVersion, TrailDecoder};
+use highwater_cdc::batch::{
+    Descriptions, Gap, TableChange, TableEvent, TableVersion, TrailDecoder,
+};
 use highwater_cdc::decode::{Image, Operation, key_columns};
 use highwater_cdc::defaults;
 use highwater_connector::{
@@ -97,6 +99,8 @@ fn mark(change: &TableChange, shape: Arc<Shape>) -> DecodedEvent {
 /// A reader of Highwater's own envelopes. It caches the shapes of their target tables.
 pub(super) struct EnvelopeReader {
     decoder: TrailDecoder,
+    /// The descriptions in which the earlier names of columns are looked up.
+    descriptions: Descriptions,
     shapes: HashMap<ShapeKey, Arc<Shape>>,
     /// The shape of each table version's last row, by the version's address.
     row_shapes: BTreeMap<usize, RowShape>,
@@ -105,13 +109,12 @@ pub(super) struct EnvelopeReader {
 impl EnvelopeReader {
     pub(super) fn new(settings: &Settings) -> Self {
         let decoder = TrailDecoder::new(&settings.placeholder);
-        Self { decoder, shapes: HashMap::new(), row_shapes: BTreeMap::new() }
-    }
-
-    pub(super) fn forget_tables(&mut self) {
-        self.decoder.forget_tables();
-        self.shapes.clear();
-        self.row_shapes.clear();
+        Self {
+            decoder,
+            descriptions: Descriptions::default(),
+            shapes: HashMap::new(),
+            row_shapes: BTreeMap::new(),
+        }
     }
 
     /// Reads a row that resembles an earlier one. Returns `None` if [`Self::read`] must read it.
@@ -152,7 +155,7 @@ impl EnvelopeReader {
             };
         }
 
-        let table = change.named_table();
+        let table = change.table();
         let key = ShapeKey {
             topic: Arc::clone(&record.topic),
             generation: change.generation(),
@@ -164,7 +167,7 @@ impl EnvelopeReader {
         let shape = match self.shapes.get(&key) {
             Some(known) => Arc::clone(known),
             None => {
-                let shape = new_shape(context, &inputs()?, &change).await?;
+                let shape = new_shape(context, &mut self.descriptions, &inputs()?, &change).await?;
                 Arc::clone(self.shapes.entry(key).or_insert(shape))
             }
         };
@@ -198,11 +201,12 @@ impl EnvelopeReader {
 /// error only if the record contains rows.
 async fn new_shape(
     context: &dyn SinkContext,
+    descriptions: &mut Descriptions,
     inputs: &ShapeInputs<'_>,
     change: &TableChange,
 ) -> Result<Arc<Shape>> {
     let topic = schema_topic(inputs.source.name.as_deref().unwrap_or_default());
-    let Some(table) = change.named_table() else {
+    let Some(table) = change.table() else {
         if !inputs.has_rows {
             return inputs.bare_shape();
         }
@@ -211,10 +215,10 @@ async fn new_shape(
     };
 
     if inputs.has_rows && !inputs.is_trail && inputs.settings.has_field_lists() {
-        let all = context.table_descriptions(&topic).await?;
-        inputs.check_earlier_names(&table.described, all.iter())?;
+        let all = descriptions.including(context, &topic, &table.stored.key()).await?;
+        inputs.check_earlier_names(&table.stored, all.values().map(Arc::as_ref))?;
     }
-    inputs.shape(&table.described)
+    inputs.shape(&table.stored)
 }
 
 /// Collects the record metadata that is needed to build a `Shape`, such as the source table's names

@@ -1,7 +1,8 @@
 //! Checks values against column limits that [`SqlType`](super::SqlType) does not express, such as
 //! those of `name`, `money` and `interval day`.
 
-use highwater_cdc::apply::{significant, split_type};
+use highwater_cdc::apply::significant;
+use highwater_cdc::types::split_type;
 
 use super::fit::{ROUNDED, fit_fraction, scale};
 use super::{Engine, Text, Unfit};

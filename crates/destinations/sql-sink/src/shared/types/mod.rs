@@ -14,7 +14,7 @@ pub(crate) use collation::nearest_collation;
 pub(crate) use convert::{Conversions, Destination, Unconverted, convert, is_zero_date};
 pub(crate) use declare::{TEXTUAL_TIME, declare, is_finer_than_microseconds};
 pub(crate) use fit::{Unfit, fit, fit_items, is_number, passes_unchanged};
-pub(crate) use highwater_cdc::apply::{ColumnType, SqlType, dialect_of};
+pub(crate) use highwater_cdc::types::{ColumnType, SqlType, dialect_of};
 // In this crate, `Dialect` is the trait that writes a target's statements.
 pub(crate) use highwater_connector::Dialect as Origin;
 pub(crate) use highwater_database::Engine;

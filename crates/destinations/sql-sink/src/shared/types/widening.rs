@@ -1,6 +1,7 @@
 //! Decides when a PostgreSQL column can keep its type after its source column has got a wider one.
 
-use highwater_cdc::apply::{significant, split_type};
+use highwater_cdc::apply::significant;
+use highwater_cdc::types::split_type;
 
 use super::fit::fit_fraction;
 use super::{ColumnType, Origin, SqlType as T, Text};
