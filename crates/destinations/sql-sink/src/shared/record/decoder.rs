@@ -15,6 +15,7 @@ use highwater_connector::{
 use super::action::{action, remove_placeholders};
 use super::connect::{ConnectReader, envelope_op, member};
 use super::connect_value::json;
+use super::pattern::RecentPatterns;
 use super::trail::{self, EnvelopeReader};
 use super::{Change, DecodedEvent, ParentChange, servicenow};
 use crate::error::{Result, unreadable};
@@ -36,6 +37,7 @@ pub(crate) struct DecodedRecord {
 /// A decoder that converts a sink task's records into row changes. It reads both Highwater's own
 /// envelopes and Kafka Connect values.
 pub(crate) struct ChangeDecoder {
+    pub(super) patterns: RecentPatterns,
     trail: EnvelopeReader,
     connect: ConnectReader,
 }
@@ -54,7 +56,11 @@ fn has_schema_id(json: &[u8]) -> bool {
 
 impl ChangeDecoder {
     pub(crate) fn new(settings: &Settings) -> Self {
-        Self { trail: EnvelopeReader::new(settings), connect: ConnectReader::default() }
+        Self {
+            patterns: RecentPatterns::default(),
+            trail: EnvelopeReader::new(settings),
+            connect: ConnectReader::default(),
+        }
     }
 
     /// Returns true if the record is in Highwater's own format, so that the sink can decode its
@@ -89,9 +95,9 @@ impl ChangeDecoder {
         let original = &record.original;
         // A record that resembles an earlier one is decoded by its pattern, without a parse of its envelope.
         let raw_hw = if record.is_raw() { hw } else { None };
-        let event = match raw_hw.and_then(|hw| self.trail.read_similar(original, hw)) {
+        let event = match raw_hw.and_then(|hw| self.patterns.decode(original, hw)) {
             None => Box::pin(self.decode_any_format(settings, context, record, hw)).await?,
-            Some(event) => Some(event?),
+            matched => matched,
         };
         let Some(event) = event else { return Ok(DecodedRecord::default()) };
         let shape = Arc::clone(&event.shape);
@@ -155,7 +161,11 @@ impl ChangeDecoder {
             Some(value) => {
                 let value = Some(value.slice_ref(trail::payload(&value)));
                 let envelope = LogRecord { value, ..record.original.clone() };
-                self.trail.read(settings, context, record, &envelope).await.map(Some)
+                let event = self.trail.read(settings, context, record, &envelope).await?;
+                if record.is_raw() {
+                    self.patterns.add(&record.original, &event);
+                }
+                Ok(Some(event))
             }
             None if is_raw => self.connect.read(settings, &with_parsed_key(record), true),
             None => self.decode_converted(settings, record, hw),

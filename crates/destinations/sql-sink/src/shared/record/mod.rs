@@ -1,8 +1,8 @@
 //! Decodes topic records into row changes. Depends on the modules `settings` and `types`.
 //!
-//! `trail` takes Highwater's own format from the decoder that all copies share. `connect` decodes
-//! Kafka Connect values. Both produce a [`DecodedEvent`], which `action` converts to an action on the target table
-//! according to `write.mode`.
+//! `trail` takes Highwater's own format from the decoder that all copies share, and `pattern` reads
+//! the rows that resemble an earlier one. `connect` decodes Kafka Connect values. All produce a
+//! [`DecodedEvent`], which `action` converts to an action on the target table according to `write.mode`.
 
 mod action;
 mod cascade;
@@ -12,6 +12,7 @@ mod decoder;
 mod described;
 mod first_versions;
 mod identity;
+mod pattern;
 mod provenance;
 mod servicenow;
 mod shape;

@@ -280,6 +280,10 @@ impl Shape {
         self.cascades.is_some()
     }
 
+    pub(super) fn is_from_oracle(&self) -> bool {
+        self.source_names.connector.as_deref() == Some("oracle")
+    }
+
     pub(super) fn empty_row(&self) -> Row {
         self.columns.iter().map(|_| Cell::Missing).collect()
     }

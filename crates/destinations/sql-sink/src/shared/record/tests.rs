@@ -20,7 +20,7 @@ use crate::shared::settings::Settings;
 
 /// A test context that provides the description of one table, with the key `id` and the binary
 /// column `a`.
-struct Log;
+pub(super) struct Log;
 
 #[async_trait]
 impl SinkContext for Log {

@@ -1,7 +1,7 @@
 //! Decodes Highwater's own record format, in which each column value is the text that the source
 //! database prints.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use highwater_cdc::apply::{Rows, decode_binary};
@@ -11,7 +11,7 @@ use highwater_cdc::batch::{
 use highwater_cdc::decode::{Image, Operation, key_columns};
 use highwater_cdc::defaults;
 use highwater_connector::{
-    Generation, Hw, JsonScanner, LogRecord, SinkContext, SinkRecord, schema_topic,
+    Generation, JsonScanner, LogRecord, SinkContext, SinkRecord, schema_topic,
 };
 use memchr::memmem;
 use serde::Deserialize;
@@ -54,37 +54,26 @@ struct ShapeKey {
     has_rows: bool,
 }
 
-/// The shape that the rows of one table version get.
-struct RowShape {
-    /// Keeps the address by which this entry is found from being used again.
-    _table: Arc<TableVersion>,
-    topic: Arc<str>,
+/// Returns the event of a change of `table`, with its rows in the columns of `shape`.
+fn with_rows(
+    change: &TableChange,
+    table: &TableVersion,
     shape: Arc<Shape>,
-    /// The table's column for each column of the shape.
-    positions: Vec<Option<usize>>,
-}
+) -> Result<DecodedEvent> {
+    let mut positions = table.positions(&shape.fields);
+    // The columns that `write.mode` adds follow the record's fields.
+    positions.resize(shape.columns.len(), None);
+    let rows = change.rows_in(&positions, |value| Text::from(value.text));
+    let Rows { before, after } = rows.map_err(unreadable)?;
 
-impl RowShape {
-    fn new(table: &Arc<TableVersion>, topic: &Arc<str>, shape: Arc<Shape>) -> Self {
-        let mut positions = table.positions(&shape.fields);
-        positions.resize(shape.columns.len(), None);
-        Self { _table: Arc::clone(table), topic: Arc::clone(topic), shape, positions }
+    let mut event = DecodedEvent { before, after, ..mark(change, shape) };
+    if event.shape.is_from_oracle() {
+        binary_as_hex(&mut event)?;
     }
-
-    #[inline]
-    fn event(&self, change: &TableChange) -> Result<DecodedEvent> {
-        let rows = change.rows_in(&self.positions, |value| Text::from(value.text));
-        let Rows { before, after } = rows.map_err(unreadable)?;
-        let mut event = DecodedEvent { before, after, ..mark(change, Arc::clone(&self.shape)) };
-        if change.dialect() == Some(Origin::Oracle) {
-            binary_as_hex(&mut event)?;
-        }
-        Ok(event)
-    }
+    Ok(event)
 }
 
 /// Returns the event of a change, without its rows.
-#[inline]
 fn mark(change: &TableChange, shape: Arc<Shape>) -> DecodedEvent {
     DecodedEvent {
         shape,
@@ -102,31 +91,12 @@ pub(super) struct EnvelopeReader {
     /// The descriptions in which the earlier names of columns are looked up.
     descriptions: Descriptions,
     shapes: HashMap<ShapeKey, Arc<Shape>>,
-    /// The shape of each table version's last row, by the version's address.
-    row_shapes: BTreeMap<usize, RowShape>,
 }
 
 impl EnvelopeReader {
     pub(super) fn new(settings: &Settings) -> Self {
         let decoder = TrailDecoder::new(&settings.placeholder);
-        Self {
-            decoder,
-            descriptions: Descriptions::default(),
-            shapes: HashMap::new(),
-            row_shapes: BTreeMap::new(),
-        }
-    }
-
-    /// Reads a row that resembles an earlier one. Returns `None` if [`Self::read`] must read it.
-    #[inline]
-    pub(super) fn read_similar(
-        &mut self,
-        record: &LogRecord,
-        hw: &Hw,
-    ) -> Option<Result<DecodedEvent>> {
-        let change = self.decoder.decode_similar(record, hw)?;
-        let known = self.row_shapes.get(&Arc::as_ptr(change.table()?).addr())?;
-        (known.topic == record.from.topic).then(|| known.event(&change))
+        Self { decoder, descriptions: Descriptions::default(), shapes: HashMap::new() }
     }
 
     /// Reads `envelope`, which is the original of `record` with the value that transforms have left.
@@ -173,27 +143,13 @@ impl EnvelopeReader {
         };
 
         match table.filter(|_| change.has_rows()) {
-            Some(table) => self.row_shape(table, &record.topic, shape).event(&change),
+            Some(table) => with_rows(&change, table, shape),
             // This record reports lost changes that a snapshot replaces, so it has no effect of its own.
             None if change.event() == TableEvent::Gap(Gap::NeedsSnapshot) => {
                 Ok(DecodedEvent { operation: Operation::Ddl, ..mark(&change, shape.bare()) })
             }
             None => Ok(mark(&change, shape)),
         }
-    }
-
-    fn row_shape(
-        &mut self,
-        table: &Arc<TableVersion>,
-        topic: &Arc<str>,
-        shape: Arc<Shape>,
-    ) -> &RowShape {
-        let new = || RowShape::new(table, topic, Arc::clone(&shape));
-        let known = self.row_shapes.entry(Arc::as_ptr(table).addr()).or_insert_with(new);
-        if !Arc::ptr_eq(&known.shape, &shape) {
-            *known = new();
-        }
-        known
     }
 }
 
