@@ -158,15 +158,16 @@ class Acknowledgements(WarningsTest):
         self.serve()
         self.write({"hook": {"url": self.receiver.origin, "mode": "events"}})
         self.apply()
-        self.sql("BEGIN; CREATE TABLE late (id int PRIMARY KEY); INSERT INTO late VALUES (1); COMMIT")
+        self.sql("""BEGIN; DROP TABLE orders; CREATE TABLE orders (id int PRIMARY KEY);
+            INSERT INTO orders VALUES (1); COMMIT""")
         self.wait_for("degraded", "--code CHANGES_REPLACED")
         self.run_printed_commands()
-        self.wait_for("running", "may have missed changes of public.late")
+        self.wait_for("running", "may have missed changes of public.orders")
         self.assertIn("destination: hook}", self.export_has_empty_plan())
 
         self.server.stop()
         self.serve()
-        self.wait_for("running", "may have missed changes of public.late")
+        self.wait_for("running", "may have missed changes of public.orders")
         self.assertEqual(self.severities("WEBHOOK_COPY_DIFFERS"), {"note"})
 
     def test_each_gap_of_an_event_webhook_is_acknowledged_by_itself(self):

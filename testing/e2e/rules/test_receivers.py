@@ -165,12 +165,17 @@ class Receivers(ShopTest):
         self.sql("DROP TABLE salaries; ALTER TABLE orders RENAME TO salaries; DELETE FROM salaries")
         wait_until("it is named", lambda: "public.salaries" in (stale_tables(self.server, "app") or []))
 
-    def test_the_unpublished_inserts_of_a_new_table_are_reported(self):
+    def test_a_new_tables_rows_are_inserts_and_a_replacements_are_reported(self):
         self.serve()
         self.write({"hook": {"url": self.receiver.origin, "mode": "events"}})
         self.apply()
         self.sql("BEGIN; CREATE TABLE late (id int PRIMARY KEY); INSERT INTO late VALUES (1); COMMIT")
-        self.reports("shop-hook", "may have missed changes of public.late")
+
+        def late():
+            values = [it["value"] for it in self.receiver.accepted()]
+            return [(it["op"], it["after"]) for it in values if (it.get("source") or {}).get("table") == "late"]
+
+        wait_until("the row arrives", lambda: ("c", {"id": 1}) in late(), details=self.sent)
         self.sql("""BEGIN; DROP TABLE orders; CREATE TABLE orders (id int PRIMARY KEY);
             INSERT INTO orders VALUES (1); COMMIT""")
         self.reports("shop-hook", "may have missed changes of public.orders")

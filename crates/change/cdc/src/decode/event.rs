@@ -13,6 +13,7 @@ use serde_json::value::RawValue;
 use super::compact;
 use super::image::Name;
 use super::journal::JournalField;
+use crate::header_names;
 use crate::schema::SchemaChange;
 
 /// The name of the header that holds a tombstone's qualified table name. It is set on tombstones
@@ -67,6 +68,8 @@ pub struct ChangeEvent<'a> {
     pub other_key: Option<&'a [u8]>,
     /// The record's key.
     pub key: Option<&'a [u8]>,
+    /// Whether this is a [late insert](crate::task::inserted), or the gap that replaces one.
+    pub is_late: bool,
 }
 
 /// The parsed value of a change record, in Debezium's format. The rows in it are kept as unparsed
@@ -218,7 +221,8 @@ impl<'a> ChangeEvent<'a> {
         };
 
         let id = hw.record_id_text();
-        Ok(Self { hw, id, table, states, operation, envelope, other_key, key })
+        let is_late = hw.lane.is_none() && header(headers, header_names::LATE).is_some();
+        Ok(Self { hw, id, table, states, operation, envelope, other_key, key, is_late })
     }
 
     /// Converts the old or new key from a key-change header into the bytes that a record with that

@@ -1,6 +1,7 @@
-//! Helpers for a running source task: the state topic, signals, the clock and the search for
-//! deleted rows. They access topics through the task's [`TaskStore`].
+//! Helpers for a running source task: the state topic, signals, the clock and the searches for
+//! deleted and inserted rows. They access topics through the task's [`TaskStore`].
 
+pub mod inserted;
 pub mod journal;
 pub mod request;
 pub mod vanished;

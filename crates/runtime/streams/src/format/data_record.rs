@@ -156,6 +156,7 @@ impl DataRecord<'_> {
         let envelope = &self.change.envelope;
         match self.change.operation {
             Operation::SnapshotRow => record.value("snapshot", &true),
+            Operation::Insert if self.change.is_late => record.value("late", &true),
             Operation::SnapshotBegin | Operation::SnapshotEnd => {
                 record.raw("point", envelope.point.map_or("null", RawValue::get));
             }
@@ -203,7 +204,7 @@ impl DataRecord<'_> {
 
     fn write_ddl(&self, record: &mut ObjectWriter<'_>, omissions: &mut Omissions) {
         let envelope = &self.change.envelope;
-        let ddl = envelope.ddl.map_or("null", RawValue::get);
+        let ddl = self.redaction.masks.statement(self.change);
         match self.truncate(ddl, self.encoding.max_ddl_text_size) {
             Some((beginning, size)) => {
                 record.value("ddl", &beginning);

@@ -140,6 +140,7 @@ fn row_members(encoding: &Encoding) -> Map<String, Value> {
     let mut properties =
         meta(encoding, &[&labels.insert, &labels.update, &labels.delete, &labels.truncate]);
     properties.insert("snapshot".to_owned(), json!({"type": "boolean"}));
+    properties.insert("late".to_owned(), json!({"type": "boolean"}));
     properties.insert("key_change".to_owned(), json!({"type": ["object", "string"]}));
     for list in ["unchanged", "unavailable", "withheld", "masked"] {
         properties.insert(list.to_owned(), json!({"type": "array", "items": {"type": "string"}}));

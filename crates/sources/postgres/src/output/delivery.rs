@@ -5,14 +5,17 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use highwater_cdc::decode::Operation;
 use highwater_cdc::repair::Repair;
 use highwater_cdc::source::{Cleanup, CodedWarning, NoRow, Warnings, warning_code};
+use highwater_cdc::task::inserted::{InsertedRows, mark_late};
 use highwater_cdc::{DirectSinks, Op, Origin, ReadReason, SnapshotMark, direct};
 use highwater_connector::{ConnectorError, SourceItem};
 
-use super::Output;
 use super::describe::SchemaMoments;
 use super::row::{Image, RowError};
+use super::{Event, Output};
+use crate::name::TableName;
 use crate::offset::Reached;
 use crate::offset::lsn::Lsn;
 use crate::pgoutput::Tuple;
@@ -149,11 +152,7 @@ impl Delivery {
             return Ok(());
         }
 
-        let origin = self.next_origin(stamp);
-        let position = self.tracker.position(self.at);
-        let source = self.output.source(stamp.xid, stamp.lsn);
-        self.output
-            .change(table, image.map(Op::Read), origin, source, |_| Arc::clone(&position))?;
+        self.encode_row(table, image.map(Op::Read), stamp)?;
 
         // A restart cannot tell which rows of a chunk are in the log, so a log transaction must end with the chunk.
         if !self.output.settings.options.has_row_keys()
@@ -164,6 +163,60 @@ impl Delivery {
         }
         self.take_records(items);
         Ok(())
+    }
+
+    /// Appends the record for a row of an incremental snapshot. With `inserted`, the table is new,
+    /// and a row for which the trail has no insert becomes a late insert.
+    pub(crate) fn row_or_insert(
+        &mut self,
+        table: &Table,
+        row: Result<&Tuple, &RowError>,
+        stamp: &SnapshotStamp,
+        inserted: Option<&mut InsertedRows>,
+        items: &mut Vec<SourceItem>,
+    ) -> Result<(), ConnectorError> {
+        let Some(inserted) = inserted else { return self.row(table, row, stamp, items) };
+
+        // Rows are compared as the trail has them, so the row is encoded before its operation is known.
+        let image = row.map_err(RowError::clone).and_then(|row| Image::after(table, row));
+        self.encode_row(table, image.clone().map(Op::Read), stamp)?;
+        let missing = self.output.shared.records.last().and_then(|read| inserted.missing(read));
+        if missing == Some(Operation::SnapshotRow) {
+            self.output.shared.records.pop();
+            self.index -= 1;
+            self.encode_row(table, image.map(Op::Create), stamp)?;
+        }
+        if missing.is_some()
+            && let Some(record) = self.output.shared.records.last_mut()
+        {
+            mark_late(record);
+        }
+        self.take_records(items);
+        Ok(())
+    }
+
+    fn encode_row(
+        &mut self,
+        table: &Table,
+        op: Event<'_>,
+        stamp: &SnapshotStamp,
+    ) -> Result<(), ConnectorError> {
+        let origin = self.next_origin(stamp);
+        let position = self.tracker.position(self.at);
+        let source = self.output.source(stamp.xid, stamp.lsn);
+        self.output.change(table, op, origin, source, |_| Arc::clone(&position))
+    }
+
+    /// Prepares the search for the inserts that the trail has of a new table. `passed` is the
+    /// stream's position.
+    pub(crate) fn inserted_rows(&self, name: &TableName, passed: Lsn) -> InsertedRows {
+        // A table's first description precedes its first record.
+        let id = self.newest(name).and_then(|newest| newest.identity.id.clone());
+        let first = id.and_then(|id| self.output.shared.history.first_position(&id));
+        let from = first.map_or_else(|| passed.sortable(), str::to_owned);
+        let resumed = self.tracker.jobs.job(name).filter(|job| job.cursor.after.is_some());
+        let resumed_from = resumed.and_then(|job| job.cursor.begun).map(|(lsn, _)| lsn.sortable());
+        InsertedRows::new(name.to_string(), from, resumed_from)
     }
 
     /// Appends a tombstone for a key that is in the table's topic but no longer in the table. `key`

@@ -9,9 +9,11 @@ use crate::catalog::Catalog;
 use crate::catalog::rows::{Layout, Target};
 use crate::catalog::server::QueryPoint;
 use crate::error::code;
+use crate::output::delivery::Delivery;
 use crate::pgoutput::Tuple;
 use crate::schema::key_order::Key;
 use crate::settings::Settings;
+use crate::tracking::Tracker;
 
 /// The size limit of a snapshot chunk, in bytes.
 const CHUNK_BYTES: usize = 16 << 20;
@@ -145,4 +147,30 @@ pub(super) async fn read(
         None => catalog.settle(&mut point).await?,
     }
     Ok(Chunk { query, point, layout, writers, rows, end, catalog: Some(catalog) })
+}
+
+/// Returns true if the chunk's table has become a partition since the last catalog check. Only a
+/// check knows under which name its rows are now published.
+pub(super) fn is_newly_attached(chunk: &Chunk, tracker: &Tracker) -> bool {
+    let oid = chunk.query.output.oid;
+    chunk.layout.facts.root(oid) != oid
+        && tracker.checked(oid).is_some_and(|state| state.ancestors.is_empty())
+}
+
+/// Returns the reason to read a snapshot chunk again if its table was altered during the read. In
+/// that case the stream has already delivered the newer schema.
+pub(super) fn altered_reason(chunk: &Chunk, delivery: &Delivery) -> Option<String> {
+    let oid = chunk.query.output.oid;
+    let visibility = &chunk.point.visibility;
+    let newest = delivery.output.shared.history.by_id(&delivery.tracker.table_id(oid))?;
+    // A table's first description does not differ from an earlier one.
+    let is_altered = newest.identity.revision > 1
+        || newest.columns.iter().map(|it| &it.name).ne(chunk
+            .layout
+            .columns
+            .iter()
+            .map(|it| &it.name));
+    let mut tree = [oid, chunk.layout.facts.root(oid)].into_iter();
+    (is_altered && tree.any(|oid| delivery.described.is_after(oid, visibility)))
+        .then(|| "reading again because the table was altered during the read".to_owned())
 }

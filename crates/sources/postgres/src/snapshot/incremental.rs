@@ -11,17 +11,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use highwater_cdc::SnapshotMark;
 use highwater_cdc::repair::Repair;
 use highwater_cdc::schema::MERGED_HEADER;
 use highwater_cdc::source::{Cleanup, Ending, TableRead, after_last_row, before_first_row};
+use highwater_cdc::task::inserted::InsertedRows;
 use highwater_cdc::task::vanished::{Search, Vanished};
-use highwater_cdc::{ReadReason, SnapshotMark};
 use highwater_connector::{ConnectorError, Fact, Generation, Retry, SourceItem, TaskStore};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::changes::ChangeLog;
-use super::chunk::{self, Chunk, ChunkEnd, ChunkQuery, Rows};
+use super::chunk::{self, Chunk, ChunkEnd, ChunkQuery, Rows, altered_reason, is_newly_attached};
 use super::readers::{self, Batch};
 use super::{Background, copy_text, recovery};
 use crate::catalog::Catalog;
@@ -37,7 +38,7 @@ use crate::preflight::retained_wal::grouped;
 use crate::schema::table_schema::Table;
 use crate::settings::Settings;
 use crate::tracking::Tracker;
-use crate::tracking::job::{Job, Scope, restart};
+use crate::tracking::job::{Job, Scope, identity, read_reason, restart};
 
 /// The pause before retrying a chunk whose query could not yet see a committed transaction.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -71,6 +72,8 @@ enum JobStep {
     Reading(Background<Result<Chunk, ConnectorError>>),
     /// The chunk is read, and waits for the stream to reach its position.
     Due(Box<Chunk>),
+    /// A new table's chunk is due. The next step searches the trail for the table's inserts.
+    Searching(Box<Chunk>),
     /// A table without a sortable key is being read in one query.
     Copying(Box<(Table, SnapshotStamp)>, mpsc::Receiver<Batch>, Background<()>),
     /// All rows are delivered. The next step scans the table's topic for keys that no longer exist
@@ -112,6 +115,8 @@ struct ActiveJob {
     obstacle: Option<String>,
     /// Whether the job needs a catalog check that has not been requested yet.
     wants_survey: bool,
+    /// The rows of a new table that need no late insert.
+    inserted: Option<InsertedRows>,
 }
 
 /// Runs the queued incremental snapshot jobs, one at a time.
@@ -121,22 +126,6 @@ pub(crate) struct Incremental {
     connection: Option<Catalog>,
     /// The LSN at which this task started streaming.
     started: Lsn,
-}
-
-/// Returns a copy of `job` without its progress, for comparison with the stored job.
-fn identity(job: &Job) -> Job {
-    let mut identity = job.clone();
-    restart(&mut identity);
-    identity.cursor.begun = job.cursor.begun;
-    identity
-}
-
-/// Returns the reason that a job's marks carry.
-fn read_reason(job: &Job) -> ReadReason {
-    match ReadReason::of_job(job) {
-        ReadReason::Change if job.cursor.replaces_first => ReadReason::First,
-        reason => reason,
-    }
 }
 
 /// Returns the configured SQL condition that filters the rows of an automatic snapshot job. Returns
@@ -186,11 +175,14 @@ impl Incremental {
     }
 
     /// Returns true while streaming must pause for the snapshot: while a table is read in a single
-    /// query, or while tombstones are written for deleted keys.
+    /// query, or while the table's topic is searched.
     pub(crate) fn holds_stream(&self) -> bool {
         self.active.as_ref().is_some_and(|active| match active.step {
             JobStep::Reading(_) => active.is_unordered,
-            JobStep::Copying(..) | JobStep::Sweep(..) | JobStep::Deleting(..) => true,
+            JobStep::Searching(_)
+            | JobStep::Copying(..)
+            | JobStep::Sweep(..)
+            | JobStep::Deleting(..) => true,
             JobStep::Pausing(_) | JobStep::Due(_) => false,
         })
     }
@@ -204,8 +196,9 @@ impl Incremental {
     /// Discards the pending snapshot chunk of table `name`, if any, so that the chunk is read
     /// again.
     pub(crate) fn reread(&mut self, name: &TableName) {
-        let is_pending =
-            |active: &&mut ActiveJob| matches!(active.step, JobStep::Reading(_) | JobStep::Due(_));
+        let is_pending = |active: &&mut ActiveJob| {
+            matches!(active.step, JobStep::Reading(_) | JobStep::Due(_) | JobStep::Searching(_))
+        };
         if let Some(active) = self.active.as_mut().filter(|it| it.name == *name).filter(is_pending)
         {
             active.step = JobStep::Pausing(Instant::now());
@@ -261,6 +254,13 @@ impl Incremental {
                 Some(Err(_)) => return Err(connection("a snapshot reader ended early")),
             },
             JobStep::Due(chunk) => self.deliver_when_due(&mut active, chunk, context)?,
+            JobStep::Searching(chunk) => {
+                if let Some(inserted) = &mut active.inserted {
+                    let position = context.passed.sortable();
+                    inserted.catch_up(&**context.store, &self.settings.prefix, &position).await?;
+                }
+                self.deliver_when_due(&mut active, chunk, context)?
+            }
             JobStep::Copying(version, rows, work) => {
                 self.continue_copy(&mut active, version, (rows, work), context)?
             }
@@ -342,6 +342,7 @@ impl Incremental {
             previous: None,
             obstacle: None,
             wants_survey: false,
+            inserted: None,
         }))
     }
 
@@ -426,6 +427,18 @@ impl Incremental {
             return Ok(JobStep::Due(chunk));
         }
 
+        // Rows that are read again by key have had their turn.
+        if active.identity.cursor.is_new_table && !matches!(chunk.query.rows, Rows::Keys(_)) {
+            let search = || context.delivery.inserted_rows(&active.name, context.passed);
+            if !active.inserted.get_or_insert_with(search).has_reached(&context.passed.sortable()) {
+                // The search must not start before the log has everything that was written so far.
+                context.delivery.checkpoint(context.items);
+                return Ok(JobStep::Searching(chunk));
+            }
+        } else {
+            active.inserted = None;
+        }
+
         active.previous = Some(chunk.point.clone());
         if is_newly_attached(&chunk, &context.delivery.tracker) {
             active.wants_survey = true;
@@ -494,7 +507,14 @@ impl Incremental {
             Ok(Ok(Some(lines))) => {
                 for line in lines {
                     let row = copy_text::row(&line, table.schema.columns().len());
-                    context.delivery.row(table, row.as_ref(), stamp, context.items)?;
+                    let inserted = active.inserted.as_mut();
+                    context.delivery.row_or_insert(
+                        table,
+                        row.as_ref(),
+                        stamp,
+                        inserted,
+                        context.items,
+                    )?;
                     active.copied += 1;
                 }
             }
@@ -672,32 +692,6 @@ fn reread_reason(active: &mut ActiveJob, chunk: &Chunk, changes: &mut ChangeLog)
     (!is_current).then(|| "reading again because the table changed during the read".to_owned())
 }
 
-/// Returns true if the chunk's table has become a partition since the last catalog check. Only a
-/// check knows under which name its rows are now published.
-fn is_newly_attached(chunk: &Chunk, tracker: &Tracker) -> bool {
-    let oid = chunk.query.output.oid;
-    chunk.layout.facts.root(oid) != oid
-        && tracker.checked(oid).is_some_and(|state| state.ancestors.is_empty())
-}
-
-/// Returns the reason to read a snapshot chunk again if its table was altered during the read. In
-/// that case the stream has already delivered the newer schema.
-fn altered_reason(chunk: &Chunk, delivery: &Delivery) -> Option<String> {
-    let oid = chunk.query.output.oid;
-    let visibility = &chunk.point.visibility;
-    let newest = delivery.output.shared.history.by_id(&delivery.tracker.table_id(oid))?;
-    // A table's first description does not differ from an earlier one.
-    let is_altered = newest.identity.revision > 1
-        || newest.columns.iter().map(|it| &it.name).ne(chunk
-            .layout
-            .columns
-            .iter()
-            .map(|it| &it.name));
-    let mut tree = [oid, chunk.layout.facts.root(oid)].into_iter();
-    (is_altered && tree.any(|oid| delivery.described.is_after(oid, visibility)))
-        .then(|| "reading again because the table was altered during the read".to_owned())
-}
-
 /// Describes the chunk's table, and remembers the query's snapshot if that appended records.
 fn describe(
     chunk: &Chunk,
@@ -761,7 +755,10 @@ fn deliver(
 
     context.changes.apply(table, &mut chunk.rows);
     let rows = chunk.rows.iter().flatten();
-    rows.clone().try_for_each(|row| context.delivery.row(table, Ok(row), stamp, context.items))?;
+    for row in rows.clone() {
+        let inserted = active.inserted.as_mut();
+        context.delivery.row_or_insert(table, Ok(row), stamp, inserted, context.items)?;
+    }
     let count = rows.count() as u64;
     let index = context.delivery.index;
     if count > 0 {
@@ -847,6 +844,8 @@ fn handle_error(
             );
         }
         (active.obstacle, active.previous) = (obstacle, None);
+        // The read may start again, and must then know the late inserts that it has written.
+        active.inserted = None;
         return Ok(JobStep::Pausing(Instant::now() + ERROR_PAUSE));
     }
 
@@ -862,18 +861,4 @@ fn handle_error(
     );
     context.delivery.checkpoint(context.items);
     Ok(JobStep::Pausing(Instant::now()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_job_that_replaces_a_first_snapshot_keeps_its_reason() {
-        let mut job = Job { reason: Some("it was interrupted".to_owned()), ..Job::default() };
-        assert_eq!(read_reason(&job), ReadReason::Change);
-
-        job.cursor.replaces_first = true;
-        assert_eq!(read_reason(&identity(&job)), ReadReason::First);
-    }
 }

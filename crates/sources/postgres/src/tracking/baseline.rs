@@ -160,6 +160,8 @@ impl Tracker {
                 && !table.hides_rows
                 && self.tables.get(&table.oid).is_none_or(|it| it.output.is_none())
                 && !delivered.contains(&table.name)
+                // Only an incremental snapshot writes late inserts.
+                && !self.has_only_new_rows(inventory, table)
         };
         inventory.outputs().filter(is_joining).map(|table| table.name.clone()).collect()
     }

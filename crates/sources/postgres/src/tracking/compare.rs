@@ -114,7 +114,9 @@ pub(crate) struct Comparison {
     pub(crate) drifts: Vec<TableDrift>,
     /// The tables for which the stream may have omitted changes, each with the cause.
     pub(crate) omissions: BTreeMap<TableName, String>,
-    /// The tables that may have been written to before they were published.
+    /// The new tables that may have been written to before they were published.
+    pub(super) new_tables: HashSet<TableName>,
+    /// The other tables that may have been written to before they were published.
     pub(super) merged: HashSet<TableName>,
 }
 
@@ -277,6 +279,7 @@ impl Comparer<'_> {
             && stored.is_none_or(|it| it.first_seen.is_none())
             && written.is_none_or(|commit| inventory.visibility.sees(*commit));
         new.is_announced = stored.is_none_or(|stored| stored.is_announced);
+        new.is_new = new.output.is_none() && self.tracker.is_new_table(inventory, table);
         let mut doubt = None;
         if let Some(stored) = stored {
             self.carry_over(stored, &mut new)?;
@@ -455,8 +458,15 @@ impl Comparer<'_> {
         // The probe follows the publication. If it has found the table's first file empty, no write is unpublished.
         let was_unwritten =
             self.survey.empty.contains(&table.oid) && table.storage.file == table.oid;
-        if was_unpublished && !was_unwritten {
-            self.result.merged.insert(output.name.clone());
+        // A rename ends the job that would have written the late inserts.
+        let former = self.tracker.checked(table.oid).and_then(|old| old.output.as_ref());
+        let former_job = former.and_then(|name| self.tracker.jobs.job(name));
+        if was_unpublished && !was_unwritten || former_job.is_some_and(|it| it.cursor.is_new_table)
+        {
+            let is_new_table = self.tracker.has_only_new_rows(inventory, output);
+            let Comparison { new_tables, merged, .. } = &mut self.result;
+            let tables = if is_new_table { new_tables } else { merged };
+            tables.insert(output.name.clone());
         }
         if self.tracker.has_old_rows(&output.name) {
             let reason = format!("{} now names another table", output.name);

@@ -1,6 +1,7 @@
 //! The PostgreSQL-specific scope and progress of an incremental snapshot job. These types are
 //! persisted as JSON, so changes to them must stay compatible.
 
+use highwater_cdc::ReadReason;
 use highwater_cdc::source::{self, Cursor};
 use highwater_connector::Generation;
 use serde::{Deserialize, Serialize};
@@ -48,7 +49,10 @@ pub(crate) struct JobCursor {
     /// Whether consumers had rows of the table when the job first began.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) is_repeat: Option<bool>,
-    /// Whether the table may have been written to before it was published.
+    /// Whether the table is new, so that a row without an insert in the trail is written as one.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_new_table: bool,
+    /// Whether the rows may contain unpublished changes that cannot be written as inserts.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_merged: bool,
     /// Whether the job replaces an interrupted first snapshot, which may have followed a gap.
@@ -87,6 +91,7 @@ impl Cursor for JobCursor {
     }
 
     fn inherit(&mut self, replaced: &Job) {
+        self.is_new_table |= replaced.cursor.is_new_table;
         self.has_merged |= replaced.cursor.has_merged;
         self.replaces_first |= replaced.cursor.replaces_first;
         self.is_repeat =
@@ -96,8 +101,39 @@ impl Cursor for JobCursor {
 
 /// Discards a job's progress.
 pub(crate) fn restart(job: &mut Job) {
-    let JobCursor { scope, is_repeat, has_merged, replaces_first, .. } =
+    let JobCursor { scope, is_repeat, is_new_table, has_merged, replaces_first, .. } =
         std::mem::take(&mut job.cursor);
     job.rows = 0;
-    job.cursor = JobCursor { is_repeat, has_merged, replaces_first, ..JobCursor::new(scope) };
+    job.cursor =
+        JobCursor { is_repeat, is_new_table, has_merged, replaces_first, ..JobCursor::new(scope) };
+}
+
+/// Returns a copy of `job` without its progress, for comparison with the stored job.
+pub(crate) fn identity(job: &Job) -> Job {
+    let mut identity = job.clone();
+    restart(&mut identity);
+    identity.cursor.begun = job.cursor.begun;
+    identity
+}
+
+/// Returns the reason that a job's marks carry.
+pub(crate) fn read_reason(job: &Job) -> ReadReason {
+    match ReadReason::of_job(job) {
+        ReadReason::Change if job.cursor.replaces_first => ReadReason::First,
+        reason => reason,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_job_that_replaces_a_first_snapshot_keeps_its_reason() {
+        let mut job = Job { reason: Some("it was interrupted".to_owned()), ..Job::default() };
+        assert_eq!(read_reason(&job), ReadReason::Change);
+
+        job.cursor.replaces_first = true;
+        assert_eq!(read_reason(&identity(&job)), ReadReason::First);
+    }
 }

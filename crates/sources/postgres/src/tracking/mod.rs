@@ -22,6 +22,7 @@ pub(crate) mod evidence;
 mod families;
 mod follow;
 pub(crate) mod job;
+mod new_tables;
 mod numbering;
 mod renames;
 mod renewal;

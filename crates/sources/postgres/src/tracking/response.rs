@@ -39,7 +39,7 @@ impl Tracker {
         survey: &Survey,
         comparison: Comparison,
     ) -> BTreeMap<TableName, Notice> {
-        let Comparison { tables, mut drifts, merged, .. } = comparison;
+        let Comparison { tables, mut drifts, new_tables, merged, .. } = comparison;
         let gone: Vec<u32> =
             self.tables.keys().copied().filter(|oid| !tables.contains_key(oid)).collect();
         gone.into_iter().for_each(|oid| self.set_table(oid, None));
@@ -66,7 +66,12 @@ impl Tracker {
                 continue;
             }
             replaced.extend(drift.scope.replaces().then(|| drift.name.clone()));
-            let notice = self.respond(&drift, merged.contains(&drift.name));
+            let cursor = JobCursor {
+                is_new_table: new_tables.contains(&drift.name),
+                has_merged: merged.contains(&drift.name),
+                ..JobCursor::new(drift.scope.clone())
+            };
+            let notice = self.respond(&drift, cursor);
             notices.extend(notice.map(|notice| (drift.name, notice)));
         }
         notices
@@ -81,7 +86,7 @@ impl Tracker {
         };
         let reason = format!("{name} no longer exists");
         let drift = TableDrift { name, scope: Scope::Empty, reason, kind };
-        if let Some(Notice::Handled(text)) = self.respond(&drift, false) {
+        if let Some(Notice::Handled(text)) = self.respond(&drift, JobCursor::new(Scope::Empty)) {
             tracing::info!("{text}");
         }
     }
@@ -105,7 +110,7 @@ impl Tracker {
     }
 
     /// Queues a snapshot for a table change, or marks the table as stale. Returns the status message.
-    fn respond(&mut self, drift: &TableDrift, has_merged: bool) -> Option<Notice> {
+    fn respond(&mut self, drift: &TableDrift, cursor: JobCursor) -> Option<Notice> {
         let TableDrift { name, scope, reason, kind } = drift;
         let settings = &self.settings;
         let takes_snapshot = match kind {
@@ -137,7 +142,6 @@ impl Tracker {
         };
         let is_kept_on_purpose =
             settings.skipped.delete || settings.is_per_table && *kind == DriftKind::Removed;
-        let cursor = JobCursor { has_merged, ..JobCursor::new(scope.clone()) };
         match (takes_snapshot, scope) {
             (true, _) => self
                 .jobs

@@ -187,6 +187,9 @@ pub(crate) struct TableState {
     /// Whether the table appeared after streaming began, and so is announced with a `ddl` record.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_announced: bool,
+    /// Whether the table was created after streaming began, and has not been published yet.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_new: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) doubt: Option<Doubt>,
     #[serde(skip_serializing_if = "Vec::is_empty")]

@@ -20,6 +20,7 @@ mod generated_columns;
 mod identity;
 mod keys;
 mod names;
+mod new_tables;
 mod offsets;
 mod preflight;
 mod production;

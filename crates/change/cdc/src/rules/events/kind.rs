@@ -22,7 +22,9 @@ pub fn is_event(record: &LogRecord, change: &ChangeEvent<'_>) -> bool {
         Operation::SnapshotRow | Operation::SnapshotBegin | Operation::SnapshotEnd => false,
         // Only changes from the database's log have a lane, so a gap without one replaces a snapshot's row.
         Operation::Gap => {
-            change.hw.lane.is_some() || change.envelope.code.as_deref() == Some(CHANGES_REPLACED)
+            change.hw.lane.is_some()
+                || change.is_late
+                || change.envelope.code.as_deref() == Some(CHANGES_REPLACED)
         }
         _ => true,
     }

@@ -90,6 +90,9 @@ impl SimpleTable {
         if let Some(transition) = transition {
             out.extend([",\"", FilterTransition::FIELD, "\":\"", transition.name(), "\""]);
         }
+        if change.is_late {
+            out.push_str(r#","late":true"#);
+        }
         if operation == Operation::Gap {
             let envelope = &change.envelope;
             write_gap_cause(envelope.code.as_deref(), envelope.what.as_deref(), &mut out);
@@ -219,12 +222,14 @@ const fn operation_name(operation: Operation) -> &'static str {
     }
 }
 
-/// Appends the commit time and the transaction. A snapshot has neither.
+/// Appends the commit time and the transaction. A row that was read from its table has neither.
 fn write_commit(change: &ChangeEvent<'_>, out: &mut String) {
-    if matches!(
-        change.operation,
-        Operation::SnapshotRow | Operation::SnapshotBegin | Operation::SnapshotEnd
-    ) {
+    if change.is_late
+        || matches!(
+            change.operation,
+            Operation::SnapshotRow | Operation::SnapshotBegin | Operation::SnapshotEnd
+        )
+    {
         out.push_str(r#","committed_at":null,"transaction":null"#);
         return;
     }
