@@ -112,7 +112,7 @@ class Audit(ReplicateTest):
             AND backend_type = 'client backend'"""
         reused = f"SELECT count(*) {own} AND state = 'idle' AND query_start > backend_start + '9s'"
 
-        wait_until("the source and the sink reuse a session", lambda: source.run(reused) == "2", every=0.5)
+        wait_until("the source keeps two sessions, and the sink one", lambda: source.run(reused) == "3", every=0.5)
         source.run(f"SELECT pg_terminate_backend(pid) {own}; CREATE INDEX later ON orders (n)")
         wait_until("the index follows", lambda: target.run("SELECT to_regclass('later')"), every=0.5)
 

@@ -35,6 +35,23 @@ class Long(CutoverTest):
         self.assertIn('DROP PUBLICATION "theirs"', self.command("cutover", source, target, "--finish"))
         self.assertEqual(source.run("SELECT count(*) FROM pg_publication_tables"), "2")
 
+    def test_a_paused_source_withdraws_a_table_and_publishes_it_again(self) -> None:
+        source, target = self.pair("postgres", "postgres")
+        self.replicate(source, target)
+        self.shell(f"highwater connector pause {source.name}")
+        active = "SELECT 1 FROM pg_replication_slots WHERE active AND database = current_database()"
+        wait_until("the source is paused", lambda: not source.run(active))
+
+        published = "SELECT 1 FROM pg_publication_tables WHERE tablename = 'orders'"
+        source.run("ALTER TABLE orders DROP CONSTRAINT orders_pkey")
+        wait_until("the table is withdrawn", lambda: not source.run(published))
+        source.run("UPDATE orders SET n = 7; ALTER TABLE orders ADD PRIMARY KEY (id)")
+        wait_until("the table returns", lambda: source.run(published))
+
+        self.shell(f"highwater connector resume {source.name}")
+        self.replicate(source, target)
+        self.assertEqual(target.run(ORDERS), source.run(ORDERS))
+
     def test_a_withdrawn_table_stays_stale_across_a_restart_and_a_rename(self) -> None:
         for rest in ("", "PARTITION BY LIST (id); CREATE TABLE rest PARTITION OF t DEFAULT"):
             source, target = Schema.create("postgres"), Schema.create("postgres")

@@ -578,6 +578,16 @@ pub trait SourceConnector: Send + Sync {
         Ok(None)
     }
 
+    /// Keeps the connector's objects in the source database from harming the application, until it
+    /// is dropped (rule R8). The worker runs it while the connector is paused, stopped or failed.
+    /// It returns at once if there is nothing to watch, which is the default.
+    ///
+    /// # Errors
+    /// If the source cannot be queried. The worker calls it again after [`Self::hold`] has succeeded.
+    async fn protect(&self, _config: &Config) -> Result<(), ConnectorError> {
+        Ok(())
+    }
+
     /// Frees the resources that the source database keeps for a stopped connector, such as a
     /// replication slot. It is called on request when an operator deletes the connector.
     ///

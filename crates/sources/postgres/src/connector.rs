@@ -12,6 +12,7 @@ use highwater_connector::{
 };
 
 use crate::catalog::{Catalog, ownership};
+use crate::monitor::identity_guard::IdentityGuard;
 use crate::monitor::{doctor, old_values};
 use crate::offset::StoredOffset;
 use crate::offset::debezium::is_debezium_offset;
@@ -212,6 +213,14 @@ impl SourceConnector for PostgresConnector {
         let catalog = Catalog::connect(&settings.login).await?;
         let holding = catalog.wal_retention(&settings.slot).await?;
         Ok(holding.map(|holding| holding.hold(settings.place(), settings.wal_warn, None)))
+    }
+
+    async fn protect(&self, config: &Config) -> Result<(), ConnectorError> {
+        let settings = Settings::new(config)?;
+        let Some(mut guard) = IdentityGuard::new(&settings) else { return Ok(()) };
+        loop {
+            guard.run_session(&settings, &settings.login, || {}).await?;
+        }
     }
 
     async fn release(

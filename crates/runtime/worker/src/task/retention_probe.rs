@@ -1,9 +1,10 @@
-//! Periodically asks a source how much data it retains for a connector that is not running.
+//! Periodically asks a source how much data it retains for a connector that is not running, and
+//! lets the connector protect the source meanwhile.
 
 use std::sync::Arc;
 
 use highwater_connector::{ConnectorError, Hold};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
 use crate::config::WorkerConfig;
@@ -30,14 +31,43 @@ impl RetentionProbe {
         status: watch::Sender<Status>,
     ) -> ! {
         let Some(pipeline) = pipeline else { std::future::pending::<!>().await };
+        let has_answered = Notify::new();
+        tokio::select! {
+            never = self.measure(&pipeline, &status, &has_answered) => match never {},
+            never = self.protect(&pipeline, &has_answered) => match never {},
+        }
+    }
+
+    async fn measure(
+        &self,
+        pipeline: &Arc<SourcePipeline>,
+        status: &watch::Sender<Status>,
+        has_answered: &Notify,
+    ) -> ! {
         loop {
-            let hold = self.query_source(&pipeline).await.map_err(|error| error.what);
+            let hold = self.query_source(pipeline).await.map_err(|error| error.what);
+            if hold.is_ok() {
+                has_answered.notify_one();
+            }
             status.send_modify(|status| status.held = Some(Held::now(hold)));
             tokio::time::sleep(self.worker.hold_interval).await;
         }
     }
 
-    async fn query_source(
+    /// Each attempt waits for a successful query, so that a rejected login is not repeated (rule R8).
+    async fn protect(&self, pipeline: &Arc<SourcePipeline>, has_answered: &Notify) -> ! {
+        loop {
+            has_answered.notified().await;
+            let Ok(fresh) = Box::pin(pipeline.fresh(&self.worker)).await else { continue };
+            match fresh.redacted(fresh.connector.protect(&fresh.config)).await {
+                Ok(()) => break,
+                Err(error) => tracing::warn!(%error, "the check of the idle source failed"),
+            }
+        }
+        std::future::pending::<!>().await
+    }
+
+    pub(crate) async fn query_source(
         &self,
         pipeline: &Arc<SourcePipeline>,
     ) -> Result<Option<Hold>, ConnectorError> {

@@ -5,6 +5,7 @@
 mod comparisons;
 pub(crate) mod footprints;
 mod foreign_keys;
+pub(crate) mod identities;
 pub(crate) mod inventory;
 pub(crate) mod ownership;
 pub(crate) mod pages;

@@ -4,6 +4,7 @@
 //! The periodic checks keep their connection, and share it with those of tasks with the same login.
 
 pub(crate) mod doctor;
+pub(crate) mod identity_guard;
 pub(crate) mod old_values;
 pub(crate) mod restore;
 pub(crate) mod survey;
@@ -13,12 +14,16 @@ use std::time::Duration;
 
 use highwater_cdc::source::{CodedWarning, Warnings, warning_code};
 use highwater_cdc::{HandledEvent, RecentEvents};
-use highwater_connector::{ConnectorError, Fact, Finding, Hold, Severity, TaskStore, advice};
-use highwater_database::{Address, SessionKeeper, tls_fallback_warning};
+use highwater_connector::{
+    ConnectorError, Fact, Finding, Hold, Retry, Severity, TaskStore, advice,
+};
+use highwater_database::postgres::Login;
+use highwater_database::{Address, SessionKeeper};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
+use self::identity_guard::IdentityGuard;
 use crate::catalog::Catalog;
 use crate::error::code;
 use crate::preflight;
@@ -34,6 +39,11 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(120);
 /// The minimum pause between two checks of the server, even if the task requests an immediate
 /// check.
 const MIN_PAUSE: Duration = Duration::from_millis(100);
+
+/// The pause after a failed check of the replica identities, and after a permanent error such as a
+/// rejected login.
+const GUARD_RETRY_PAUSE: Duration = Duration::from_secs(2);
+const GUARD_REJECTED_PAUSE: Duration = Duration::from_secs(60);
 
 /// The state that the background checks share with the task.
 #[derive(Debug, Default)]
@@ -103,6 +113,7 @@ pub(crate) struct Watch {
     /// Notified when a check has left a survey.
     surveyed: Arc<Notify>,
     _work: Background<()>,
+    _guard: Background<()>,
 }
 
 impl Watch {
@@ -124,6 +135,11 @@ impl Watch {
         let surveyed = Arc::new(Notify::new());
         let announced = Arc::clone(&surveyed);
         let own = Arc::clone(&settings);
+        let guard = Background::spawn(guard_identities(
+            Arc::clone(&settings),
+            Arc::clone(&store),
+            Arc::clone(&wake),
+        ));
         let work = Background::spawn(async move {
             let keeper = SessionKeeper::for_task();
             loop {
@@ -150,7 +166,7 @@ impl Watch {
                 let _ = timeout(interval.saturating_sub(pause), woken.notified()).await;
             }
         });
-        Self { settings, shared, wake, surveyed, _work: work }
+        Self { settings, shared, wake, surveyed, _work: work, _guard: guard }
     }
 
     /// Tells the background monitor that the task is ready for the next catalog check.
@@ -207,8 +223,7 @@ impl Watch {
                 format!("the last check of the tables failed: {it}"),
             )
         });
-        let fallback = tls_fallback_warning(&self.settings.login, "source");
-        let of_connection = shared.stall.iter().chain(&fallback).map(warning_of);
+        let of_connection = shared.stall.iter().map(warning_of);
 
         let of_tables = shared.warnings.iter().cloned().chain(shared.renamed.coded());
         of_connection.chain(of_tables).chain(failure).collect()
@@ -239,17 +254,36 @@ impl Watch {
     }
 }
 
-/// Connects with the credentials as they are now, which may have been rotated since the task began.
+/// Returns the login with the present credentials, which may have been rotated since the task began.
+async fn current_login(settings: &Settings, store: &dyn TaskStore) -> Login {
+    let mut login = settings.login.clone();
+    login.user = store.current_secret("database.user").await.unwrap_or(login.user);
+    login.password = store.current_secret("database.password").await.unwrap_or(login.password);
+    login
+}
+
+/// Runs the [`IdentityGuard`] beside the periodic checks, which can wait for the stream or for a lock.
+async fn guard_identities(settings: Arc<Settings>, store: Arc<dyn TaskStore>, wake: Arc<Notify>) {
+    let Some(mut guard) = IdentityGuard::new(&settings) else { return };
+    loop {
+        let login = current_login(&settings, &*store).await;
+        // The periodic checks report a server that cannot be queried.
+        if let Err(error) = guard.run_session(&settings, &login, || wake.notify_one()).await {
+            tracing::debug!(%error, "the check of the replica identities failed");
+            let is_rejected = error.retry == Retry::Never;
+            tokio::time::sleep(if is_rejected { GUARD_REJECTED_PAUSE } else { GUARD_RETRY_PAUSE })
+                .await;
+        }
+    }
+}
+
 async fn connect_and_check(
     settings: &Settings,
     store: &dyn TaskStore,
     keeper: &SessionKeeper,
     shared: &Mutex<MonitorState>,
 ) -> Result<(), ConnectorError> {
-    let mut login = settings.login.clone();
-    login.user = store.current_secret("database.user").await.unwrap_or(login.user);
-    login.password = store.current_secret("database.password").await.unwrap_or(login.password);
-
+    let login = current_login(settings, store).await;
     let address = Address::Postgres(login.clone());
     let lease = keeper.lease(&address, Box::pin(Catalog::connect_lasting(&login))).await?;
     check(settings, &lease.session, shared).await?;
@@ -281,7 +315,7 @@ async fn check(
     };
     // During the first snapshot, and while the last survey waits for the stream, the slot is enough.
     let Some(files) = files else { return Ok(()) };
-    let found = catalog.inventory(settings, None).await?;
+    let mut found = catalog.inventory(settings, None).await?;
     if let Err(trouble) = preflight::check_publication(settings, &found.0, false) {
         shared.lock().trouble = Some(trouble);
         return Ok(());
@@ -295,7 +329,9 @@ async fn check(
         checked => checked?,
     }
 
-    let found = survey::withdraw(settings, catalog, found, &files).await?;
+    if survey::withdraw(settings, catalog, &found.0, &files.identified).await {
+        found = catalog.inventory(settings, None).await?;
+    }
     let (mut inventory, point) = survey::widen(settings, catalog, found, &files).await?;
     if let Err(trouble) = preflight::lineage::check(settings, &inventory) {
         shared.lock().trouble = Some(trouble);

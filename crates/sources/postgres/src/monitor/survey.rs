@@ -59,22 +59,15 @@ pub(crate) async fn publish(
 }
 
 /// Removes the tables that have lost their replica identity from the connector's own publication,
-/// and returns the catalog as it is afterwards. A locked table is retried on the next call.
-///
-/// # Errors
-/// When the catalog cannot be read.
+/// and returns true if there were any. A locked table is retried on the next call.
 pub(crate) async fn withdraw(
     settings: &Settings,
     catalog: &Catalog,
-    found: (Inventory, QueryPoint),
-    files: &KnownTables,
-) -> Result<(Inventory, QueryPoint), ConnectorError> {
-    let due = withdrawal::due(settings, &found.0, &files.identified);
-    if due.is_empty() {
-        return Ok(found);
-    }
-
-    for table in due {
+    inventory: &Inventory,
+    identified: &HashSet<u32>,
+) -> bool {
+    let due = withdrawal::due(settings, inventory, identified);
+    for table in &due {
         let statement = format!(
             "ALTER PUBLICATION {} DROP TABLE ONLY {}",
             quoted(&settings.publication),
@@ -87,7 +80,7 @@ pub(crate) async fn withdraw(
             tracing::warn!(code = error.code, "{} is still published: {}", table.name, error.what);
         }
     }
-    catalog.inventory(settings, None).await
+    !due.is_empty()
 }
 
 /// Adds newly matching tables to the publication, and returns the tables and the publication as
@@ -116,9 +109,25 @@ pub(crate) async fn widen(
         return Ok((inventory, point));
     }
 
+    add_tables(settings, catalog, oids, &inventory).await?;
+    let (mut inventory, point) = catalog.inventory(settings, None).await?;
+    files.recall(&mut inventory, settings);
+    Ok((inventory, point))
+}
+
+/// Adds tables to the publication, apart from those that are locked or rejected.
+///
+/// # Errors
+/// When the server cannot be queried.
+pub(super) async fn add_tables(
+    settings: &Settings,
+    catalog: &Catalog,
+    oids: Vec<u32>,
+    inventory: &Inventory,
+) -> Result<(), ConnectorError> {
     // The wait for a lock blocks other DDL and VACUUM, so it is kept short.
     catalog.statement("setting the lock timeout", "SET lock_timeout = 1000").await?;
-    if publish(settings, catalog, &PublicationPlan::Add(oids.clone()), &inventory).await.is_err() {
+    if publish(settings, catalog, &PublicationPlan::Add(oids.clone()), inventory).await.is_err() {
         // One table may have failed the whole statement, so each is retried separately.
         let (current, _) = catalog.inventory(settings, None).await?;
         for oid in oids
@@ -139,10 +148,7 @@ pub(crate) async fn widen(
         }
     }
 
-    catalog.statement("resetting the lock timeout", "RESET lock_timeout").await?;
-    let (mut inventory, point) = catalog.inventory(settings, None).await?;
-    files.recall(&mut inventory, settings);
-    Ok((inventory, point))
+    catalog.statement("resetting the lock timeout", "RESET lock_timeout").await
 }
 
 /// Returns the OIDs of the captured tables that are empty.
