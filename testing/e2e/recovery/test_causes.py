@@ -44,9 +44,9 @@ class Causes(PipelineCase):
         ports = [subprocess.check_output(follow, text=True).strip(), self.database.port]
         self.replicate(source=ports, target=ports)
         self.flows()
-        risk = "the slot is not a failover slot"
-        wait_until("the doctor warns", lambda: risk in str(self.server.rest("GET", "/highwater/v1/doctor")))
         version = int(self.write("SHOW server_version_num"))
+        risk = "synchronized_standby_slots is empty" if version >= 170_000 else "the slot is not a failover slot"
+        wait_until("the doctor warns", lambda: risk in str(self.server.rest("GET", "/highwater/v1/doctor")))
         self.assertEqual(risk in self.status(), version >= 170_000)
 
     def test_a_dead_session_on_the_slot_is_ended(self):

@@ -70,6 +70,14 @@ pub(crate) struct Capacity {
     pub(crate) slot_idle_seconds: Option<i64>,
 }
 
+impl Capacity {
+    /// Returns true if the connector's slot on this server is a failover slot.
+    pub(crate) fn has_failover_slot(&self, settings: &Settings) -> bool {
+        let is_possible = self.version >= 170_000 && !self.in_recovery;
+        settings.failover.unwrap_or(is_possible && settings.snapshot.streams())
+    }
+}
+
 /// The server's limit on WAL sender processes, and the number in use.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct WalSenders {
@@ -139,11 +147,11 @@ fn check_role_in_cluster(settings: &Settings, capacity: &Capacity) -> Result<(),
     if capacity.in_recovery && capacity.version < 160_000 {
         return Err(standby("before PostgreSQL 16, changes can be captured only from the primary"));
     }
-    if capacity.in_recovery && settings.failover {
+    if capacity.in_recovery && settings.failover == Some(true) {
         return Err(standby("with slot.failover=true, changes are captured from the primary"));
     }
 
-    if settings.failover && capacity.version < 170_000 {
+    if settings.failover == Some(true) && capacity.version < 170_000 {
         return Err(refusal(
             code::VERSION,
             format!(
@@ -194,11 +202,15 @@ pub(crate) fn server_warnings(settings: &Settings, capacity: &Capacity) -> Vec<F
         .about("hot_standby_feedback")
     });
 
-    let standby_lag = (settings.failover && !capacity.waits_for_standbys).then(|| {
+    let expects_promotion =
+        settings.failover == Some(true) || slot_risks::relies_on_standby(capacity);
+    let may_get_ahead = capacity.has_failover_slot(settings) && !capacity.waits_for_standbys;
+    let standby_lag = (expects_promotion && may_get_ahead).then(|| {
         warning(
-            "slot.failover is set, and synchronized_standby_slots is empty",
+            "the slot is a failover slot, and synchronized_standby_slots is empty",
             "the pipeline can get ahead of the standby, and must then start over after a promotion",
-            "list the standby's physical slot in synchronized_standby_slots; SELECT pg_reload_conf()",
+            "set sync_replication_slots = on on the standby, and list its physical slot in the \
+             primary's synchronized_standby_slots; SELECT pg_reload_conf()",
         )
         .about("synchronized_standby_slots")
     });
@@ -219,7 +231,7 @@ pub(crate) fn stall(settings: &Settings, capacity: &Capacity) -> Option<Finding>
     } else if capacity.lacks_primary {
         let remedy = "check the primary, and primary_conninfo on the standby";
         ("the standby is not connected to its primary".to_owned(), remedy)
-    } else if settings.failover && !capacity.absent_standbys.is_empty() {
+    } else if capacity.has_failover_slot(settings) && !capacity.absent_standbys.is_empty() {
         let slots = capacity.absent_standbys.join(", ");
         (
             format!("the server sends no changes until a standby reads slot {slots}"),

@@ -19,15 +19,20 @@ pub(super) fn warnings(settings: &Settings, capacity: &Capacity) -> Vec<Finding>
     if !settings.snapshot.streams() {
         return Vec::new();
     }
-    let failover = (!settings.failover).then(|| failover(capacity)).flatten();
+    let failover = (!capacity.has_failover_slot(settings)).then(|| failover(capacity)).flatten();
     failover.into_iter().chain(retention(capacity)).collect()
+}
+
+/// Returns true if the server has a standby that may be promoted, and no extension copies slots to it.
+pub(super) const fn relies_on_standby(capacity: &Capacity) -> bool {
+    // The other services do not fail over to the read replicas that the server lists.
+    let promotes_standby = matches!(capacity.service, None | Some(Service::Azure));
+    capacity.has_standby && !capacity.in_recovery && !capacity.copies_slots && promotes_standby
 }
 
 /// Returns a finding if a standby that may be promoted would not have the slot.
 fn failover(capacity: &Capacity) -> Option<Finding> {
-    // The other services do not fail over to the read replicas that the server lists.
-    let promotes_standby = matches!(capacity.service, None | Some(Service::Azure));
-    if !capacity.has_standby || capacity.in_recovery || capacity.copies_slots || !promotes_standby {
+    if !relies_on_standby(capacity) {
         return None;
     }
 

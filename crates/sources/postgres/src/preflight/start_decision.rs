@@ -309,7 +309,7 @@ fn slot_missing_error(situation: &StartInputs<'_>, stored: &StoredOffset) -> Con
     let promoted = match stored.timeline {
         Some(timeline) if timeline != server.timeline => format!(
             " on this promoted standby (timeline {timeline} switched to {}; a standby does not have its \
-             primary's logical slots, except failover slots: slot.failover=true, PostgreSQL 17 and later)",
+             primary's logical slots, except failover slots that it has synchronized, from PostgreSQL 17 on)",
             server.timeline
         ),
         _ => String::new(),

@@ -191,6 +191,20 @@ fn unsuitable_server_settings_are_rejected() {
 }
 
 #[test]
+fn the_slot_survives_a_failover_wherever_it_can() {
+    let primary = Capacity { version: 170_000, ..Capacity::default() };
+    let default = settings(&[]);
+    assert!(primary.has_failover_slot(&default));
+    assert!(!primary.has_failover_slot(&settings(&[("slot.failover", "false")])));
+    assert!(!Capacity { version: 160_000, ..primary.clone() }.has_failover_slot(&default));
+    assert!(!Capacity { in_recovery: true, ..primary.clone() }.has_failover_slot(&default));
+
+    assert!(super::server_warnings(&default, &primary).is_empty());
+    let warnings = super::server_warnings(&default, &Capacity { has_standby: true, ..primary });
+    assert!(matches!(&warnings[..], [only] if only.what.contains("synchronized_standby_slots")));
+}
+
+#[test]
 fn a_managed_service_gets_its_own_remedy() {
     let service = Service::of_postgres(&["admin".to_owned(), "rds_superuser".to_owned()]);
     let capacity = Capacity { service, version: 150_000, ..Capacity::default() };

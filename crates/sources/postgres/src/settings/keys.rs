@@ -128,8 +128,8 @@ fn capture_keys() -> Vec<ConfigKey> {
         /// an unused pgoutput slot of database.dbname is adopted or dropped.
         "slot.adopt": Choice(&["", "stream", "resnapshot"]), Some(""), Medium;
         /// Whether the slot is synchronized to standbys, so that the connector can continue after a
-        /// promotion. Needs PostgreSQL 17 or later.
-        "slot.failover": Boolean, Some("false"), Medium;
+        /// promotion. Needs a primary of PostgreSQL 17 or later. auto: wherever that is possible.
+        "slot.failover": Choice(&["auto", "true", "false"]), Some("auto"), Medium;
     }
     .into()
 }

@@ -117,8 +117,8 @@ pub(crate) struct Settings {
     /// The action to take when a table's contents change without row events, for example through
     /// `ALTER TABLE` (`table.change.handling.mode`).
     pub(crate) on_table_change: ChangeHandling,
-    /// Whether the slot is synchronized to standbys.
-    pub(crate) failover: bool,
+    /// Whether the slot is synchronized to standbys. `None` leaves that to the server's version and role.
+    pub(crate) failover: Option<bool>,
     /// The maximum disk space, in bytes, for uncommitted transactions that are spilled to disk.
     pub(crate) spill_limit: u64,
     pub(crate) spill_dir: PathBuf,
@@ -199,7 +199,7 @@ impl Settings {
             },
             direct_sink: config.given(SINK_KEY).map(str::to_owned),
             on_table_change: source.handling(ChangeHandling::Warn),
-            failover: config.flag("slot.failover"),
+            failover: config.text("slot.failover").parse().ok(),
             spill_limit: config.int("transaction.spill.max.bytes").unsigned_abs(),
             spill_dir: match config.text("transaction.spill.dir") {
                 "" => std::env::temp_dir(),

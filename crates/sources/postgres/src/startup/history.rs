@@ -37,7 +37,8 @@ impl Starter<'_> {
         };
 
         // The server would never reach the stored position.
-        let is_waiting = settings.failover && !self.capacity.absent_standbys.is_empty();
+        let is_waiting =
+            self.capacity.has_failover_slot(settings) && !self.capacity.absent_standbys.is_empty();
         if let Some(stall) = preflight::stall(settings, &self.capacity).filter(|_| is_waiting) {
             let error = ConnectorError::again(code::STALLED, ErrorKind::Source, stall.what);
             return Err(ConnectorError { remedy: stall.remedy, ..error });

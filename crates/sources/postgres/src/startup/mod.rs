@@ -269,11 +269,10 @@ impl Starter<'_> {
         let settings = self.settings;
         let name = &self.settings.slot;
         let is_kept = matches!(action, Action::Resume(_) | Action::Adopt(_));
-        if is_kept && settings.failover && slot.is_some_and(|slot| !slot.is_failover) {
-            self.connections
-                .session
-                .query(&format!("ALTER_REPLICATION_SLOT {} (FAILOVER true)", quoted(name)))
-                .await?;
+        let is_failover = self.capacity.has_failover_slot(settings);
+        if is_kept && slot.is_some_and(|slot| slot.is_failover != is_failover) {
+            let sql = format!("ALTER_REPLICATION_SLOT {} (FAILOVER {is_failover})", quoted(name));
+            self.connections.session.query(&sql).await?;
         }
 
         let offset = match action {
@@ -300,14 +299,11 @@ impl Starter<'_> {
                     return Ok(first);
                 }
 
-                let export = slot::create(
-                    &mut self.connections,
-                    settings,
-                    name,
-                    SlotPurpose::Stream,
-                    self.store,
-                )
-                .await?;
+                let purpose =
+                    if is_failover { SlotPurpose::FailoverStream } else { SlotPurpose::Stream };
+                let export =
+                    slot::create(&mut self.connections, settings, name, purpose, self.store)
+                        .await?;
                 let state =
                     if settings.snapshot.reads_data() { State::Snapshot } else { State::Streaming };
                 let point = self.export.insert(export).1;

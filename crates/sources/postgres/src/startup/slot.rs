@@ -30,6 +30,8 @@ pub(super) type Export = (String, Lsn);
 pub(super) enum SlotPurpose {
     /// The connector's own slot, which exports a snapshot.
     Stream,
+    /// Like `Stream`, and standbys can synchronize it.
+    FailoverStream,
     /// A temporary slot that only exports a snapshot.
     Snapshot,
 }
@@ -48,9 +50,7 @@ pub(super) async fn create(
     session.query(&format!("SET lock_timeout = {}", limit.as_millis())).await?;
     let kind = match purpose {
         SlotPurpose::Snapshot => "TEMPORARY LOGICAL pgoutput EXPORT_SNAPSHOT",
-        SlotPurpose::Stream if settings.failover => {
-            "LOGICAL pgoutput (SNAPSHOT 'export', FAILOVER true)"
-        }
+        SlotPurpose::FailoverStream => "LOGICAL pgoutput (SNAPSHOT 'export', FAILOVER true)",
         SlotPurpose::Stream => "LOGICAL pgoutput EXPORT_SNAPSHOT",
     };
     let sql = format!("CREATE_REPLICATION_SLOT {} {kind}", quoted(name));

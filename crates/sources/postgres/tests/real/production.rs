@@ -139,10 +139,11 @@ async fn a_standby_is_a_source_also_across_its_promotion() {
 async fn a_failover_slot_survives_a_promotion() {
     let Some(server) = PostgresServer::of_release(18) else { return };
     let mut rig = Rig::on(&server, TABLE).await;
-    rig.tune(&[]).quiesce().await;
+    rig.tune(&[("slot.failover", "false")]).quiesce().await;
     rig.stopped().await;
-    rig.set("slot.failover", "true").quiesce().await;
-    assert!(rig.warnings().contains("synchronized_standby_slots"), "{}", rig.warnings());
+    // The default converts the existing slot.
+    rig.values.remove("slot.failover");
+    rig.quiesce().await;
     rig.sql("select pg_create_physical_replication_slot('standby', true)").await;
     let port = server.follow();
     let standby = PostgresServer::client_at(port, &rig.database).await;
