@@ -186,7 +186,7 @@ class Rounds(destination_test.IcebergDestination):
         self.warns("public.t is stopped by ICEBERG_RECORD")
         self.expect("later")
         self.has("t", "1 2024-01-02")
-        self.assertEqual((self.offset()["kafka_offset"], self.fact("tables_incomplete")), (2, "public.t"))
+        self.assertEqual(self.fact("tables_stopped"), "public.t")
         self.assertIn("last version", self.highwater("doctor", check=False))
         self.paste(self.fact("table_remedy").split("; or ")[0])
         self.shows("t", "1 2024-01-02", "2 2024-01-03", "3 None")

@@ -1,10 +1,8 @@
 """Checks that a table which a bad row stopped under a release is still stopped, and that a rebuild repairs it.
 
 The fixture is a data folder with a stopped source and two stopped sinks, a lake, and a dump of a PostgreSQL target. The
-lake has continued without the table payments, so its table visits, which shows every repeat, is ahead of its ledger.
+lake has continued without the table payments. Its table visits shows every repeat, and is ahead of 0.6.0's ledger.
 The SQL sink has failed at the same row, and has a request for a rebuild that has not begun.
-
-The ledger's `stopped_since_ms` is only parsed. It sets the pause before a retry, and a bad row is not retried.
 """
 
 # suite: part=released/data/stopped full
@@ -17,7 +15,6 @@ from testing.released.consumers.iceberg import LAKE
 from testing.released.destinations.copies import (
     LakeCopy,
     SqlCopy,
-    listed_tables,
     require_eventually,
     require_no_warnings,
     require_stopped,
@@ -26,7 +23,7 @@ from testing.released.destinations.copies import (
 from testing.released.harness import Highwater, Json, main, pack, temporary_server, unpack
 from testing.released.pipelines.site import compare, keep_records
 from testing.released.resume import ADMIN, recreate_history, start_with_admin
-from testing.released.sinks import KEEP_OFFSETS, TRAIL, Target, facts
+from testing.released.sinks import KEEP_OFFSETS, TRAIL, Target
 from testing.released.sql_sources import PinnedPostgresSource
 from testing.support.waiting import wait_until
 
@@ -40,7 +37,8 @@ LAKE_SETTINGS = {"iceberg.failure.scope": "table", "iceberg.decimal.type": "deci
 TARGET_LIMIT = "ALTER TABLE payments ADD CHECK (scale(amount) <= 9)"
 BAD_ROW = """INSERT INTO payments VALUES (3, 'unfit', 10 / 3.0); DELETE FROM payments WHERE id = 2;
     INSERT INTO visits VALUES (2, 'later')"""
-AFTER_UPGRADE = "UPDATE payments SET note = 'corrected', amount = 3 WHERE id = 3; INSERT INTO visits VALUES (3, 'new')"
+AFTER_UPGRADE = "INSERT INTO visits VALUES (3, 'new')"
+CORRECTION = "UPDATE payments SET note = 'corrected', amount = 3 WHERE id = 3"
 VISITS = ["1 old", "2 later", "3 new"]
 REBUILT = ["1 old", "3 corrected"]
 
@@ -57,16 +55,6 @@ def rebuilds(server: Highwater, sink: str, tables: list[str] | None = None) -> J
     """Requests a rebuild of any `tables`, and returns a sink's stopped tables and pending rebuilds."""
     route = f"/highwater/v1/connectors/{sink}/rebuild"
     return dict(server.rest("POST", route, {"tables": tables}) if tables else server.rest("GET", route))
-
-
-def require_remembered_stop(server: Highwater) -> None:
-    """Starts the lake paused. It then cannot meet the bad row again, so only its ledger tells of the stop."""
-    server.rest("PUT", f"/connectors/{LAKE}/pause")
-    require_eventually(
-        server, LAKE, "incomplete tables", {"payments"}, lambda: listed_tables(facts(server, LAKE), "tables_incomplete")
-    )
-    require_stopped(server, LAKE, set())
-    server.stop_connector(LAKE)
 
 
 def check_stopped_lake(server: Highwater, lake: LakeCopy) -> Iterator[str]:
@@ -100,13 +88,14 @@ def check(release: Path) -> Iterator[str]:
         recreate_history(server, source)
 
         yield from compare(f"{LAKE}: tables to rebuild", PAYMENTS, rebuilds(server, LAKE)["stopped"])
-        require_remembered_stop(server)
 
         source.sql(AFTER_UPGRADE)
         server.resume_connector(TRAIL, source.address())
         server.barrier(TRAIL)
 
         yield from check_stopped_lake(server, lake)
+        source.sql(CORRECTION)
+        server.barrier(TRAIL)
         rebuilds(server, LAKE, PAYMENTS)
         yield from check_rebuilt(server, lake)
 
@@ -141,8 +130,7 @@ def record(release: Path) -> None:
         for name in (TRAIL, *sinks):
             server.stop_connector(name)
         assert rebuilds(server, database.name, PAYMENTS)["pending"] == PAYMENTS
-        assert lake.ledger()["stopped_tables"] == PAYMENTS and lake.ledger()["stopped_since_ms"]
-        assert lake.ledger()["next_offset"] < server.end_offset(TRAIL)
+        assert f"wait:{PAYMENTS[0]}" in lake.ledger()["omissions"]
         keep_records(server)
         server.stop()
 

@@ -9,7 +9,7 @@ use highwater_connector::{
     Config, ConfigDef, ConnectorError, ErrorKind, Problem, Replay, SinkConnector, SinkTask,
     TopicPartition, WorkerOptions,
 };
-use highwater_sink_task::ApplyTask;
+use highwater_sink_task::CopyTask;
 use highwater_sink_task::selection::Selection;
 
 use crate::catalog::Allowed;
@@ -114,6 +114,6 @@ impl SinkConnector for IcebergSink {
     }
 
     fn task(&self, config: &Config) -> Result<Box<dyn SinkTask>, ConnectorError> {
-        Ok(Box::new(ApplyTask::new(IcebergStore::new(self.settings(config)?))))
+        Ok(Box::new(CopyTask::new(IcebergStore::new(self.settings(config)?))))
     }
 }

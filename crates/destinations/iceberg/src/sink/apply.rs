@@ -18,14 +18,14 @@ use std::sync::Arc;
 use highwater_cdc::batch::{Descriptions, Gap, TableChange, TableEvent, TableVersion};
 use highwater_cdc::decode::Operation;
 use highwater_connector::{ConnectorError, Generation, LogRecord, SinkContext, SinkRecord};
-use highwater_sink_task::{Reporter, offer_id};
+use highwater_sink_task::copy::Defect;
+use highwater_sink_task::offer_id;
 use tokio::runtime::Handle;
 
 use self::cascade::{ParentRow, PendingCascades};
-use self::inquiry::SourceRequests;
+use self::inquiry::PendingBarrier;
 use self::rename::FormerCopy;
-use super::checkpoint::Defect;
-use super::errors::{Result, bad_record};
+use super::errors::{Result, at_record, bad_record};
 use super::lake::Lake;
 use super::mirror::{Mirror, Rows, cell_of};
 use crate::error::REJECTED;
@@ -43,12 +43,11 @@ pub(super) struct Applier {
     layouts: BTreeMap<String, Arc<TableVersion>>,
     /// Parent rows whose foreign key actions have not run yet.
     waiting: Option<PendingCascades>,
-    inquiry: SourceRequests,
+    barrier: Option<PendingBarrier>,
     /// The rows of each table that lost its name to another table in the current migration, by table id.
     displaced: BTreeMap<String, FormerCopy>,
     /// The root table of each newly attached partition, by the partition's id.
     attached: BTreeMap<String, String>,
-    reporter: Reporter,
 }
 
 /// A record, its decoded form, and the qualified name of the table that it affects.
@@ -65,12 +64,7 @@ fn has_own_rows(table: &TableVersion) -> bool {
 }
 
 impl Applier {
-    pub(super) fn new(
-        lake: Lake,
-        context: Arc<dyn SinkContext>,
-        runtime: Handle,
-        reporter: Reporter,
-    ) -> Self {
+    pub(super) fn new(lake: Lake, context: Arc<dyn SinkContext>, runtime: Handle) -> Self {
         Self {
             lake,
             context,
@@ -79,10 +73,9 @@ impl Applier {
             descriptions: Descriptions::default(),
             layouts: BTreeMap::new(),
             waiting: None,
-            inquiry: SourceRequests::default(),
+            barrier: None,
             displaced: BTreeMap::new(),
             attached: BTreeMap::new(),
-            reporter,
         }
     }
 
@@ -99,7 +92,6 @@ impl Applier {
             self.run_cascades()?;
         }
 
-        self.lake.position = record.offset;
         let meaning = event.event();
         if let Some(change) = change {
             // The empty snapshot of a former name must not empty the table that has kept the rows.
@@ -152,20 +144,26 @@ impl Applier {
         &mut self,
         record: &LogRecord,
         table: Option<&str>,
-        mut error: ConnectorError,
+        error: ConnectorError,
     ) -> Result<()> {
-        let LogRecord { offset, from, .. } = record;
-        let subject = table.map(|table| format!(" for table {table}")).unwrap_or_default();
-        error.what = format!(
-            "the record at position {offset} of {from}{subject} cannot be written: {}",
-            error.what
-        );
-
+        let error = at_record(error, record, table);
         let reported =
             self.runtime.block_on(self.context.report(&SinkRecord::raw(record.clone()), error));
         reported.or_else(|error| self.lake.rebuilds.excuse(record, error))?;
         self.note_skipped(record, table);
         Ok(())
+    }
+
+    /// Fails if the new row of a stopped table's record has a value that the table cannot store.
+    pub(super) fn test_record(&mut self, record: &LogRecord, event: &TableChange) -> Result<()> {
+        let table = event.table_name();
+        let mirror = table.and_then(|table| self.lake.mirrors.get_mut(table));
+        let layout = event.table().filter(|_| event.is_from_trail());
+        let row = event.rows(cell_of).ok().and_then(|rows| rows.after);
+        let (Some(mirror), Some(layout), Some(row)) = (mirror, layout, row) else { return Ok(()) };
+
+        let Err(error) = mirror.test_row(layout, &row) else { return Ok(()) };
+        self.lake.rebuilds.excuse(record, at_record(error, record, table))
     }
 
     /// Hides the table's changes from readers until the source has checked the effect of `change`.
@@ -180,7 +178,7 @@ impl Applier {
     fn note_unfilled(&mut self, change: Change<'_>) -> Result<()> {
         let entry = self.lake.state.ledger.tables.get_mut(change.table);
         if let Some(entry) = entry.filter(|_| !self.lake.settings.is_history) {
-            entry.note(Defect::Unfilled, change.record.offset);
+            entry.note(Defect::Replaced, change.record.offset);
         }
         self.hold_until_checked(change)
     }
@@ -190,7 +188,7 @@ impl Applier {
         let ledger = &mut self.lake.state.ledger;
         match table {
             Some(table) => {
-                ledger.entry(table).note(Defect::Skipped, record.offset);
+                ledger.entry(table).note(Defect::SkippedChange, record.offset);
                 // The record's foreign key actions are skipped with it.
                 for key in
                     self.layouts.get(table).iter().flat_map(|it| &it.description.identity.cascades)
@@ -199,10 +197,10 @@ impl Applier {
                         .tables
                         .values_mut()
                         .filter(|it| it.table_id.as_ref() == Some(&key.table_id));
-                    children.for_each(|child| child.note(Defect::Cascade, record.offset));
+                    children.for_each(|child| child.note(Defect::UnloggedCascade, record.offset));
                 }
             }
-            None => ledger.note_all(Defect::Skipped, record.offset),
+            None => ledger.note_all(Defect::SkippedChange, record.offset),
         }
     }
 
@@ -243,7 +241,7 @@ impl Applier {
     fn note_late_start(&mut self, change: Change<'_>) {
         let ledger = &mut self.lake.state.ledger;
         if ledger.began_late && !ledger.tables.contains_key(change.table) {
-            ledger.entry(change.table).note(Defect::Skipped, change.record.offset);
+            ledger.entry(change.table).note(Defect::SkippedChange, change.record.offset);
         }
     }
 
@@ -260,13 +258,13 @@ impl Applier {
             && mirror.check_partitions(&mirror.plan(layout).schema, None).is_err()
         {
             self.lake.discard(change.table)?;
-            self.lake.state.ledger.entry(change.table).note(Defect::Lost, change.record.offset);
+            self.lake.state.ledger.entry(change.table).note(Defect::LostCopy, change.record.offset);
         }
 
         if let Err(error) = self.lake.open(change.table, Some(layout)) {
             // Replayed records can also lack a newly chosen partition column. The next snapshot replaces them.
             let entry = self.lake.state.ledger.entry(change.table);
-            let awaits_snapshot = entry.defects.contains_key(&Defect::Lost)
+            let awaits_snapshot = entry.defects.contains_key(&Defect::LostCopy)
                 && self.lake.settings.choices.tables.contains_key(change.table)
                 && entry.snapshot_from.is_none()
                 && change.event.operation() != Operation::SnapshotBegin
@@ -310,7 +308,7 @@ impl Applier {
         {
             // A snapshot that has delivered no row yet still supplies all values.
             let offset = mirror.empty_snapshot.map_or(change.record.offset, |begin| begin - 1);
-            self.lake.state.ledger.entry(change.table).note(Defect::Unfilled, offset);
+            self.lake.state.ledger.entry(change.table).note(Defect::Replaced, offset);
         }
         Ok(Some(mirror))
     }
@@ -409,7 +407,7 @@ impl Applier {
             return Ok(mirror.writer.cancel_snapshot()?);
         }
         if matches!(mirror.writer.end_snapshot(scope)?, SnapshotEnd::KeysLost) {
-            entry.note(Defect::Skipped, offset);
+            entry.note(Defect::SkippedChange, offset);
             return Ok(());
         }
 

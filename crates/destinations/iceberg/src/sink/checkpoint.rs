@@ -1,12 +1,11 @@
 //! The checkpoint that each table commits with its rows, in a table property.
 
-use std::collections::BTreeMap;
-
 use highwater_connector::Generation;
 use highwater_sink_task::KeptRows;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::defects::{self, Defects};
 use super::evolve::Mapping;
 use crate::catalog::LoadedTable;
 use crate::error::{Error, Result};
@@ -55,38 +54,6 @@ pub(super) trait Stored: Serialize + DeserializeOwned {
     }
 }
 
-/// A reason why a table may differ from its source.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum Defect {
-    Lost,
-    Repeated,
-    Unfilled,
-    Skipped,
-    Cascade,
-    MissedChange,
-    ChangedOutside,
-}
-
-impl Defect {
-    pub(super) const fn text(self) -> &'static str {
-        match self {
-            Self::Lost => "was dropped or replaced in the target, and lacks earlier changes",
-            Self::Repeated => "may have some changes twice, because the state table was lost",
-            Self::Unfilled => "may have wrong or missing values since a schema change",
-            Self::Skipped => "lacks changes that were skipped",
-            Self::Cascade => {
-                "may lack the effects of foreign key actions, which the source does not log"
-            }
-            Self::ChangedOutside => "may have rows that another writer has changed",
-            Self::MissedChange => "has changes that could not be applied completely",
-        }
-    }
-}
-
-/// The last offset at which each defect arose.
-pub(super) type Defects = BTreeMap<Defect, i64>;
-
 /// The position and state of one copy, committed atomically with its rows.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Checkpoint {
@@ -111,6 +78,7 @@ pub(super) struct Checkpoint {
     /// False if no row was written since the table was created or truncated.
     pub(super) has_rows: bool,
     /// A copy of the ledger's defects, in case the ledger's commit fails.
+    #[serde(with = "defects")]
     pub(super) defects: Defects,
     /// The rows that the last snapshot did not deliver, and that the table still has.
     #[serde(skip_serializing_if = "Option::is_none")]

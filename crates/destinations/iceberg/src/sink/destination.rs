@@ -1,16 +1,19 @@
 //! Runs the blocking writer on a thread of its own, for which a stopping server does not wait.
 
+use std::collections::BTreeMap;
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use highwater_connector::{ConnectorError, TopicPartition};
+use highwater_sink_task::copy::Defect;
 use highwater_sink_task::{
-    Destination, Entry, Round, TakenOffer, Traffic, TrailItem, Written, offer_id,
+    Abilities, Entry, Round, TableStore, TakenOffer, Traffic, TrailItem, Written, offer_id,
 };
 use tokio::sync::oneshot;
 
 use super::errors::{Result, interrupted};
+use super::lake::Positions;
 use super::writer::Writer;
 use crate::settings::Settings;
 
@@ -27,6 +30,7 @@ pub(crate) struct LakeDestination {
     jobs: mpsc::Sender<Job>,
     partition: TopicPartition,
     connector: String,
+    is_history: bool,
     commit_interval: Duration,
     last_check_at: Instant,
     /// The duration of the latest check.
@@ -51,6 +55,7 @@ impl LakeDestination {
             jobs,
             partition,
             connector: settings.connector.clone(),
+            is_history: settings.is_history,
             commit_interval: settings.interval,
             last_check_at: Instant::now(),
             last_check_duration: Duration::ZERO,
@@ -66,6 +71,11 @@ impl LakeDestination {
         // If the thread has panicked, the job is dropped without an answer.
         let _ = self.jobs.send(Box::new(move |writer| drop(answer.send(work(writer)))));
         answered.await.map_err(|_| interrupted("the writer ended unexpectedly"))?
+    }
+
+    fn positions(&self, round: &Round) -> Positions {
+        let head = round.checkpoints()[&self.partition].clone();
+        Positions { head, behind: round.tables_behind(), held: round.held_tables() }
     }
 
     /// Loads the table that a written entry announces, or leaves it to the trail.
@@ -87,8 +97,13 @@ impl LakeDestination {
 }
 
 #[async_trait]
-impl Destination for LakeDestination {
+impl TableStore for LakeDestination {
     type Item = TrailItem;
+
+    fn abilities(&self) -> Abilities {
+        // Each table commits by itself.
+        Abilities { keeps_current_rows: !self.is_history, keeps_transactions: false }
+    }
 
     /// Gives a direct copy a batch of its own, so that its commit follows at once.
     async fn prepare(
@@ -113,6 +128,7 @@ impl Destination for LakeDestination {
         }
 
         if let [entry] = &batch[..]
+            && matches!(outcome.written, Written::All)
             && offer_id(&entry.record).is_some()
         {
             self.copy_directly(entry, round.is_open()).await?;
@@ -121,10 +137,34 @@ impl Destination for LakeDestination {
     }
 
     async fn commit(&mut self, round: &Round) -> Result<()> {
-        let applied = round.checkpoints()[&self.partition].clone();
+        let positions = self.positions(round);
         let omissions = round.omissions();
         self.has_loaded = false;
-        self.run(move |writer| writer.commit(&applied, omissions)).await
+        self.run(move |writer| writer.commit(positions, omissions)).await
+    }
+
+    async fn note_gap(&mut self, table: &str, round: &mut Round) -> Result<()> {
+        let table = table.to_owned();
+        let behind = round.tables_behind();
+        self.run(move |writer| {
+            writer.note_gap(&table, behind);
+            Ok(())
+        })
+        .await
+    }
+
+    async fn probe(
+        &mut self,
+        table: &str,
+        entry: Option<&Entry<TrailItem>>,
+    ) -> Result<Option<ConnectorError>> {
+        let table = table.to_owned();
+        let entry = entry.cloned();
+        self.run(move |writer| Ok(writer.probe(&table, entry.as_ref()))).await
+    }
+
+    async fn wanted_reads(&mut self) -> Result<BTreeMap<String, Defect>> {
+        self.run(|writer| Ok(writer.wanted_reads())).await
     }
 
     async fn fail(&mut self, error: ConnectorError) -> ConnectorError {
@@ -151,9 +191,10 @@ impl Destination for LakeDestination {
             return Ok(());
         }
 
-        if let Some(next_offset) = round.checkpoints()[&self.partition].next_offset
+        let positions = self.positions(round);
+        if positions.head.next_offset.is_some()
             && !round.is_open()
-            && self.run(move |writer| writer.needs_commit(next_offset)).await?
+            && self.run(move |writer| Ok(writer.needs_commit(&positions))).await?
         {
             let has_records = !round.changed().is_empty();
             round.note_change();
@@ -172,8 +213,8 @@ impl Destination for LakeDestination {
         }
 
         let began = Instant::now();
-        let applied = round.checkpoints()[&self.partition].clone();
-        if self.run(move |writer| writer.check(&applied, traffic == Traffic::CaughtUp)).await? {
+        let positions = self.positions(round);
+        if self.run(move |writer| writer.check(&positions, traffic == Traffic::CaughtUp)).await? {
             round.note_change();
         }
 

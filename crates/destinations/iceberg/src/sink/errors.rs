@@ -2,7 +2,7 @@
 
 use highwater_cdc::apply::PositionLost;
 use highwater_connector::remedy::{Action, Advice, RESTART};
-use highwater_connector::{ConnectorError, ErrorKind, advice};
+use highwater_connector::{ConnectorError, ErrorKind, LogRecord, advice};
 use highwater_sink_task::{ErrorCodes, Rebuilds};
 
 use crate::catalog::TableName;
@@ -30,6 +30,11 @@ pub(super) fn interrupted(what: impl Into<String>) -> ConnectorError {
     ERRORS.interrupted(what)
 }
 
+/// Returns the error that discards a round with changes of a table that has stopped.
+pub(super) fn round_discarded(source: &str) -> ConnectorError {
+    interrupted(format!("table {source} is stopped, so the uncommitted changes are discarded"))
+}
+
 pub(super) fn position_lost(lost: PositionLost) -> ConnectorError {
     ERRORS.position_lost(lost)
 }
@@ -38,6 +43,20 @@ pub(super) fn position_lost(lost: PositionLost) -> ConnectorError {
 pub(super) fn bad_record(what: impl Into<String>) -> ConnectorError {
     let remedy = advice!("skip such records: {}", Action::set("errors.tolerance", "all"));
     ConnectorError { kind: ErrorKind::Data, ..stop(RECORD, what.into(), remedy) }
+}
+
+/// Adds the place and the table of a bad record to its error.
+pub(super) fn at_record(
+    mut error: ConnectorError,
+    LogRecord { offset, from, .. }: &LogRecord,
+    table: Option<&str>,
+) -> ConnectorError {
+    let subject = table.map(|table| format!(" for table {table}")).unwrap_or_default();
+    error.what = format!(
+        "the record at position {offset} of {from}{subject} cannot be written: {}",
+        error.what
+    );
+    error
 }
 
 /// Returns the error for an existing table that is not the copy of `source`.

@@ -14,10 +14,12 @@ use std::sync::Arc;
 use highwater_cdc::batch::TableVersion;
 use highwater_connector::remedy::Action;
 use highwater_connector::{ConnectorError, Parent, advice};
-use highwater_sink_task::Rebuilds;
+use highwater_sink_task::copy::Defect;
+use highwater_sink_task::waits::{Holds, Waits};
+use highwater_sink_task::{Rebuilds, Reporter, rebuilds_of};
 
-use self::recovery::Stop;
-use super::checkpoint::{Checkpoint, Defect, Stored as _};
+pub(super) use self::rounds::Positions;
+use super::checkpoint::{Checkpoint, Stored as _};
 use super::errors::{Result, other_cluster, taken};
 use super::ledger::LedgerEntry;
 use super::mirror::Mirror;
@@ -35,10 +37,13 @@ pub(super) struct Lake {
     /// The open tables, by their qualified names in the source.
     pub(super) mirrors: BTreeMap<String, Mirror>,
     pub(super) counts: Counts,
-    /// The tables that this task no longer writes.
-    pub(super) stopped: BTreeMap<String, Stop>,
-    /// The tables that cannot be written, and wait for their rebuild. The ledger advances without them.
+    /// The tables that a failure has closed, each with any reason why it still shows an excluded column.
+    pub(super) closed: BTreeMap<String, Option<String>>,
+    /// The tables that cannot be written, and need no record: a rebuild follows, or they are not selected.
     pub(super) set_aside: BTreeSet<String>,
+    /// The first offset that each waiting table lacks, as of the last commit.
+    pub(super) behind: BTreeMap<String, i64>,
+    pub(super) reporter: Reporter,
     pub(super) rebuilds: Arc<Rebuilds>,
     /// Keeps the task from counting as stalled while a table is compacted or indexed.
     pub(super) progress: ProgressHook,
@@ -54,19 +59,21 @@ pub(super) struct Lake {
 }
 
 impl Lake {
-    pub(super) fn connect(settings: Arc<Settings>) -> Result<Self> {
+    pub(super) fn connect(settings: Arc<Settings>, reporter: Reporter) -> Result<Self> {
         let catalog = settings.target.connect()?;
         let state = StateTable::open(&catalog, &settings)?;
         Ok(Self {
             settings,
             set_aside: BTreeSet::new(),
-            rebuilds: Arc::default(),
+            behind: BTreeMap::new(),
+            rebuilds: rebuilds_of(&reporter),
+            reporter,
             progress: ProgressHook::default(),
             position: -1,
             state,
             mirrors: BTreeMap::new(),
             counts: Counts::default(),
-            stopped: BTreeMap::new(),
+            closed: BTreeMap::new(),
             lacks_source: false,
             has_passed_barrier: false,
             catalog,
@@ -76,11 +83,12 @@ impl Lake {
 
     /// Opens the ledger's tables, which reveals those that are gone, and fences the previous task.
     pub(super) fn claim(&mut self) -> Result<()> {
-        self.position = self.state.ledger.next_offset.unwrap_or(0) - 1;
+        let ledger = &self.state.ledger;
+        self.behind = Waits::new(&ledger.applied(), &ledger.notes(), Holds::default()).behind();
         self.state.commit()?;
         for (source, entry) in self.state.ledger.tables.clone() {
             if !entry.is_removed || entry.pending_since_ms.is_some() {
-                self.open(&source, None).or_else(|error| self.stop_table(&source, error))?;
+                self.open(&source, None).or_else(|error| self.close_table(&source, error))?;
             } else if self.awaits_erasure(&source)
                 && let Err(error) = self.open(&source, None)
             {
@@ -92,6 +100,35 @@ impl Lake {
         }
         let has_defects = self.state.ledger.tables.values().any(|entry| entry.defect().is_some());
         if has_defects { self.state.commit() } else { Ok(()) }
+    }
+
+    /// Returns the offset before which a table has received all records, as of the last commit.
+    pub(super) fn committed_offset(&self, source: &str) -> i64 {
+        self.behind.get(source).copied().or(self.state.ledger.next_offset).unwrap_or(0)
+    }
+
+    /// Returns the offset of the record that is being applied, or of a later one that a table has passed.
+    pub(super) fn position_of(&self, source: &str) -> i64 {
+        self.position.max(self.committed_offset(source) - 1)
+    }
+
+    /// Returns true if the record at `offset` is read again for the tables that have waited.
+    pub(super) fn is_replayed(&self, offset: i64) -> bool {
+        self.state.ledger.next_offset.is_some_and(|head| offset < head)
+    }
+
+    /// Records that a table lacks changes up to `offset`, which a new read supplies unless it is a history.
+    pub(super) fn note_gap(&mut self, source: &str, offset: i64) {
+        let entry = self.state.ledger.entry(source);
+        entry.note(Defect::SkippedChange, offset);
+        if self.settings.is_history {
+            return;
+        }
+
+        entry.note(Defect::Replaced, offset);
+        if let Some(mirror) = self.mirrors.get_mut(source) {
+            mirror.hold_until_checked(offset);
+        }
     }
 
     /// Returns true if the emptied copy of a dropped table may still have data files.
@@ -109,7 +146,6 @@ impl Lake {
     /// Adds a table to [`Self::mirrors`]. A missing table is created if there is a layout for it.
     pub(super) fn open(&mut self, source: &str, layout: Option<&TableVersion>) -> Result<()> {
         if self.mirrors.contains_key(source)
-            || self.stopped.contains_key(source)
             || self.set_aside.contains(source)
             || self.holder_of_copy(source).is_some()
         {
@@ -126,6 +162,7 @@ impl Lake {
         let mut checkpoint = checkpoint.transpose()?.unwrap_or_default();
         self.erase_predecessor(&mut checkpoint);
 
+        let last_offset = self.committed_offset(source) - 1;
         let ledger = &mut self.state.ledger;
         checkpoint.cluster = ledger.clusters.last().cloned();
         if checkpoint.pass != ledger.pass {
@@ -135,12 +172,11 @@ impl Lake {
             checkpoint.defects.values_mut().for_each(|offset| *offset = -1);
             // The state table was lost or is outdated, so the table may receive its changes a second time.
             if checkpoint.has_rows && ledger.entry(source).commits < checkpoint.commits {
-                checkpoint.defects.insert(Defect::Repeated, -1);
+                checkpoint.defects.insert(Defect::RepeatedChanges, -1);
             }
         }
 
         // Compare the table with its ledger entry, to detect that it was dropped or replaced.
-        let last_offset = ledger.next_offset.unwrap_or(0) - 1;
         let entry = ledger.entry(source);
         // A copy in a namespace that is used again can have any number of commits.
         let copy_id = table.as_ref().map(|table| table.metadata.table_uuid.clone());
@@ -151,8 +187,8 @@ impl Lake {
             && entry.copy_id == copy_id
             && checkpoint.commits > 0
             && !checkpoint.is_history;
-        if has_returned && entry.defects.remove(&Defect::Lost).is_some() {
-            entry.note(Defect::Unfilled, last_offset);
+        if has_returned && entry.defects.remove(&Defect::LostCopy).is_some() {
+            entry.note(Defect::Replaced, last_offset);
         }
 
         entry.copy_id = copy_id.or(entry.copy_id.take());
@@ -161,7 +197,7 @@ impl Lake {
                 table = source,
                 "the Iceberg table was dropped or replaced; a copy under an earlier name is neither updated nor erased"
             );
-            entry.note(Defect::Lost, last_offset);
+            entry.note(Defect::LostCopy, last_offset);
         } else if checkpoint.commits > entry.commits {
             checkpoint.defects.iter().for_each(|(defect, offset)| entry.note(*defect, *offset));
         }
@@ -180,13 +216,13 @@ impl Lake {
         let lacks_field =
             checkpoint.mapping.columns.iter().any(|it| writer.schema().field(it.field).is_none());
         if lacks_field && !writer.has_draft() {
-            entry.note(Defect::ChangedOutside, last_offset);
+            entry.note(Defect::OutsideChange, last_offset);
         }
 
         let mut mirror =
             Mirror::new(writer, checkpoint, Arc::clone(&self.settings), Arc::clone(&self.rebuilds));
         mirror.is_disposable =
-            is_new && entry.defects.contains_key(&Defect::Lost) && !self.settings.is_history;
+            is_new && entry.defects.contains_key(&Defect::LostCopy) && !self.settings.is_history;
         // If the lost draft had emptied the copy of a dropped table, empty it again.
         let has_lost_draft =
             mirror.writer.incidents().lost_drafts > mirror.checkpoint.incidents.lost_drafts;
@@ -202,6 +238,7 @@ impl Lake {
         mirror.note_incidents(entry, last_offset);
         mirror.note_pending(entry);
         self.mirrors.insert(source.to_owned(), mirror);
+        self.closed.remove(source);
         Ok(())
     }
 

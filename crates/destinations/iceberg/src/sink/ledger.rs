@@ -1,15 +1,17 @@
 //! The connector's checkpoint, and what it knows about each table as of that offset.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use highwater_cdc::apply::{Applied, LastRecord, StoredMarks};
 use highwater_connector::Generation;
 use highwater_sink_task::KeptRows;
+use highwater_sink_task::copy::Defect;
 use highwater_sink_task::selection::Selection;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::checkpoint::{Defect, Defects, Stored};
+use super::checkpoint::Stored;
+use super::defects::{self, Defects};
 use crate::catalog::Catalog;
 use crate::error::Result;
 use crate::settings::Settings;
@@ -25,7 +27,7 @@ pub(crate) struct Ledger {
     pub(crate) pass: String,
     pub(super) topic: Option<String>,
     pub(crate) topic_id: Option<String>,
-    /// All tables have the effects of the records before this offset.
+    /// All tables have the effects of the records before this offset, except those that wait.
     pub(crate) next_offset: Option<i64>,
     last_record: Option<LastRecord>,
     generation: Option<Generation>,
@@ -34,18 +36,9 @@ pub(crate) struct Ledger {
     pub(super) began_late: bool,
     /// The tables, by their qualified names in the source.
     pub(crate) tables: BTreeMap<String, LedgerEntry>,
-    /// The data that the task's selection has left out, by table id.
+    /// The engine's notes, by their ids: what the selection has left out, and where tables wait.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) omissions: BTreeMap<String, String>,
-    /// The time since which a stopped table has kept the ledger at its offset.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) stopped_since_ms: Option<i64>,
-    /// The tables that have stopped since then, and that a new task reports until it has passed `stopped_at`.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub(super) stopped_tables: BTreeSet<String>,
-    /// The offset of the last record that had been read when one of those tables stopped.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) stopped_at: Option<i64>,
     /// The source's commit time of the last applied change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) source_time_us: Option<i64>,
@@ -74,6 +67,10 @@ impl Ledger {
         }
     }
 
+    pub(super) fn notes(&self) -> Vec<String> {
+        self.omissions.values().cloned().collect()
+    }
+
     pub(super) fn applied(&self) -> Applied {
         Applied {
             topic_id: self.topic_id.clone(),
@@ -95,10 +92,9 @@ impl Ledger {
     pub(super) fn begin_pass(&mut self) {
         self.pass = Uuid::new_v4().simple().to_string();
         self.last_direct_copy = self.last_direct_copy.map(|_| -1);
-        self.stopped_at = self.stopped_at.map(|_| -1);
         for entry in self.tables.values_mut() {
             if entry.snapshot_from.take().is_some() {
-                entry.note(Defect::Skipped, -1);
+                entry.note(Defect::SkippedChange, -1);
             }
             entry.defects.values_mut().for_each(|offset| *offset = -1);
         }
@@ -124,7 +120,7 @@ impl Ledger {
     pub(super) fn begin_at(&mut self, offset: i64) {
         self.began_late = offset > 0;
         if self.began_late {
-            self.note_all(Defect::Skipped, offset - 1);
+            self.note_all(Defect::SkippedChange, offset - 1);
         }
     }
 
@@ -152,6 +148,7 @@ pub(crate) struct LedgerEntry {
     pub(super) is_split: bool,
     /// The offset at which the running snapshot began.
     pub(super) snapshot_from: Option<i64>,
+    #[serde(with = "defects")]
     pub(super) defects: Defects,
     /// A copy of the checkpoint's kept rows.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -165,8 +162,7 @@ impl LedgerEntry {
     /// Returns the reason why the table needs a snapshot, worded to follow "table NAME".
     pub(crate) fn defect(&self) -> Option<&'static str> {
         let kept = self.kept.as_ref().map(|_| "keeps rows that the source did not deliver");
-        let defect = self.defects.keys().next().map(|defect| defect.text());
-        defect.or(kept).filter(|_| !self.is_removed)
+        defects::describe(&self.defects).or(kept).filter(|_| !self.is_removed)
     }
 
     /// Returns true if the table needs an operator's decision on its kept rows, and no other snapshot.
@@ -177,7 +173,7 @@ impl LedgerEntry {
     /// Returns true if the table has `defect`, and the sink may read it again without an operator's decision.
     pub(super) fn awaits_read_for(&self, defect: Defect) -> bool {
         self.defects.contains_key(&defect)
-            && !self.defects.contains_key(&Defect::ChangedOutside)
+            && !self.defects.contains_key(&Defect::OutsideChange)
             && !self.is_removed
     }
 
@@ -192,10 +188,10 @@ impl LedgerEntry {
         let Some(begin) = self.snapshot_from.take() else { return false };
         // During a snapshot, a change can precede the row that it changes.
         self.defects.retain(|defect, offset| match defect {
-            Defect::MissedChange => *offset > end,
+            Defect::PartialRow => *offset > end,
             _ => *offset >= begin,
         });
-        !self.defects.contains_key(&Defect::Skipped)
+        !self.defects.contains_key(&Defect::SkippedChange)
     }
 }
 
@@ -213,9 +209,9 @@ mod tests {
         match event {
             CopyEvent::SnapshotBegan => entry.snapshot_from = Some(offset),
             CopyEvent::SnapshotEnded(_) => return entry.end_snapshot(offset),
-            CopyEvent::Gap(_) => entry.note(Defect::Skipped, offset),
-            CopyEvent::Damaged(_) => entry.note(Defect::Cascade, offset),
-            CopyEvent::RowNotFound => entry.note(Defect::MissedChange, offset),
+            CopyEvent::Gap(_) => entry.note(Defect::SkippedChange, offset),
+            CopyEvent::Damaged(_) => entry.note(Defect::UnloggedCascade, offset),
+            CopyEvent::RowNotFound => entry.note(Defect::PartialRow, offset),
             CopyEvent::PositionChanged => ledger.begin_pass(),
         }
         false
@@ -224,12 +220,12 @@ mod tests {
     #[test]
     fn a_table_that_another_writer_has_changed_awaits_no_read() {
         let mut entry = LedgerEntry::default();
-        entry.note(Defect::Cascade, 7);
-        assert!(entry.awaits_read_for(Defect::Cascade));
-        assert!(!entry.awaits_read_for(Defect::Unfilled));
+        entry.note(Defect::UnloggedCascade, 7);
+        assert!(entry.awaits_read_for(Defect::UnloggedCascade));
+        assert!(!entry.awaits_read_for(Defect::Replaced));
 
-        entry.note(Defect::ChangedOutside, 8);
-        assert!(!entry.awaits_read_for(Defect::Cascade));
+        entry.note(Defect::OutsideChange, 8);
+        assert!(!entry.awaits_read_for(Defect::UnloggedCascade));
     }
 
     #[test]

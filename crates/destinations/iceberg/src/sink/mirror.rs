@@ -10,8 +10,9 @@ use highwater_connector::remedy::{Action, Advice, DISCARDS};
 use highwater_connector::text::row_data;
 use highwater_connector::{ConnectorError, Generation, LogRecord, TableDescription, advice};
 use highwater_sink_task::Rebuilds;
+use highwater_sink_task::copy::Defect;
 
-use super::checkpoint::{Checkpoint, Defect, Stored as _};
+use super::checkpoint::{Checkpoint, Stored as _};
 use super::errors::{Result, bad_record, partition_lost, position_lost};
 use super::evolve::{Plan, Planner, string_entry};
 use super::ledger::LedgerEntry;
@@ -44,8 +45,12 @@ pub(super) struct RoundEnd {
 pub(super) struct Mirror {
     pub(super) writer: TableWriter,
     pub(super) checkpoint: Checkpoint,
-    /// Whether the table has received a record in this round.
+    /// Whether the table has changed in this round.
     pub(super) is_changed: bool,
+    /// Whether a record of this round concerns the table, so that the round cannot commit without it.
+    pub(super) is_in_round: bool,
+    /// The first offset that the table lacks, while its records wait or it catches up.
+    pub(super) waits_at: Option<i64>,
     /// The offset at which a snapshot began, until the next row is written.
     pub(super) empty_snapshot: Option<i64>,
     /// Whether a migration or a snapshot has begun since the published version.
@@ -90,6 +95,8 @@ impl Mirror {
             writer,
             checkpoint,
             is_changed: false,
+            is_in_round: false,
+            waits_at: None,
             empty_snapshot: None,
             layout: None,
             settings,
@@ -109,6 +116,7 @@ impl Mirror {
             ))));
         }
         self.is_changed |= is_new;
+        self.is_in_round = true;
         Ok(is_new)
     }
 
@@ -264,6 +272,17 @@ impl Mirror {
         Ok(())
     }
 
+    /// Fails if a row has a value that the table cannot store. A row that needs another schema passes.
+    pub(super) fn test_row(&mut self, layout: &TableVersion, cells: &[Cell<'_>]) -> Result<()> {
+        if self.plan(layout).schema.fields != self.writer.schema().fields {
+            return Ok(());
+        }
+        let counts = self.counts;
+        let converted = self.convert(layout, cells, &Value::Unchanged);
+        self.counts = counts;
+        converted.map(drop)
+    }
+
     /// Adds a row of a direct copy.
     pub(super) fn load_row(&mut self, layout: &TableVersion, cells: &[Cell<'_>]) -> Result<()> {
         let row = self.convert(layout, cells, &Value::Null)?;
@@ -409,7 +428,7 @@ impl Mirror {
         self.writer.flush()?;
         let own = self.writer.take_counts();
         if own.rows_incomplete + own.rows_not_found > 0 {
-            entry.note(Defect::MissedChange, offset);
+            entry.note(Defect::PartialRow, offset);
         }
         self.counts.add(&own);
         Ok(())
@@ -422,10 +441,10 @@ impl Mirror {
         let offset = offset.max(self.checkpoint.next_offset - 1);
         // Deleting old entries is the usual way to limit a history, and no snapshot restores them.
         if now.outside_changes > known.outside_changes && !self.checkpoint.is_history {
-            entry.note(Defect::ChangedOutside, offset);
+            entry.note(Defect::OutsideChange, offset);
         }
         if now.lost_drafts > known.lost_drafts {
-            entry.note(Defect::Unfilled, offset);
+            entry.note(Defect::Replaced, offset);
             self.checkpoint.has_rows = true;
         }
     }
@@ -434,7 +453,7 @@ impl Mirror {
         let Checkpoint { is_history, is_copying, doubt, .. } = self.checkpoint;
         let is_being_read = (is_copying || !is_history)
             && (entry.snapshot_from.is_some() || self.writer.is_in_snapshot());
-        let awaits_read = self.may_be_refilled && entry.defects.contains_key(&Defect::Unfilled);
+        let awaits_read = self.may_be_refilled && entry.defects.contains_key(&Defect::Replaced);
         // The ledger does not know the later records that such a table has.
         let is_ahead = self.checkpoint.next_offset > next_offset;
         Standing {
@@ -444,6 +463,7 @@ impl Mirror {
                 || !entry.is_removed && (is_being_read || awaits_read),
             has_defect: entry.defect().is_some()
                 || self.is_departed
+                || self.waits_at.is_some()
                 || self.unchecked_offset().is_some(),
         }
     }
@@ -451,6 +471,7 @@ impl Mirror {
     /// Returns true if the table needs a commit even without a new record, to publish its draft or to
     /// update its completeness property.
     pub(super) fn is_outdated(&self, entry: &LedgerEntry, next_offset: i64) -> bool {
+        let next_offset = self.waits_at.unwrap_or(next_offset);
         let standing = self.standing(entry, next_offset);
         let Some(mark) =
             standing.publication().mark().filter(|_| self.checkpoint.next_offset <= next_offset)
@@ -471,6 +492,7 @@ impl Mirror {
 
     pub(super) fn commit(&mut self, entry: &mut LedgerEntry, end: RoundEnd) -> Result<()> {
         let RoundEnd { next_offset, newest_timestamp, source_time_us } = end;
+        let next_offset = self.waits_at.unwrap_or(next_offset);
         // If only the completeness property changes, the source may no longer be capturing the table.
         let is_live = self.is_changed || self.writer.has_draft() || self.checkpoint.is_copying;
         let source_time_us = source_time_us.filter(|_| is_live);

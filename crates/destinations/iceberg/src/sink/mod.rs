@@ -3,7 +3,8 @@
 //! `store` claims the tables, and `destination` runs the blocking `writer` on a thread. A round ends
 //! between two source transactions. It commits each changed table with its `checkpoint`, and then
 //! the `ledger` in the `state` table. After any failure, a new writer reads from the ledger's
-//! offset, and each table skips the records that it has.
+//! offset, and each table skips the records that it has. A table that
+//! [waits](highwater_sink_task::waits) commits at its own position, while the ledger advances.
 //!
 //! `reader` decodes a record, `apply` decides its effect, and `value` converts its rows.
 //! `mirror` writes one table, whose schema `evolve` plans. `lake` holds all of them. `publication`
@@ -22,6 +23,7 @@
 
 mod apply;
 mod checkpoint;
+mod defects;
 mod destination;
 mod errors;
 mod evolve;
@@ -36,7 +38,6 @@ mod status;
 mod store;
 #[cfg(test)]
 mod tests;
-mod upgrade;
 mod value;
 mod writer;
 

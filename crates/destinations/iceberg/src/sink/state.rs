@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use highwater_sink_task::waits::waiting_tables;
 use uuid::Uuid;
 
 use super::checkpoint::Stored as _;
@@ -18,8 +19,6 @@ pub(super) struct StateTable {
     pub(super) ledger: Ledger,
     /// The ledger as of its last commit.
     stored: Ledger,
-    /// Whether a stopped table keeps the stored ledger from advancing.
-    pub(super) is_frozen: bool,
     writer: TableWriter,
 }
 
@@ -41,7 +40,6 @@ impl StateTable {
             }
         };
         let mut ledger = Ledger::read(&table)?.unwrap_or_default();
-        ledger.upgrade();
 
         if let Some(lookup) = &settings.cluster {
             let own = lookup().map_err(interrupted)?;
@@ -63,7 +61,6 @@ impl StateTable {
         ledger.owner = Uuid::new_v4().simple().to_string();
         Ok(Self {
             stored: ledger.clone(),
-            is_frozen: false,
             ledger,
             writer: TableWriter::open(Arc::clone(catalog), table, options)?,
         })
@@ -84,23 +81,8 @@ impl StateTable {
     }
 
     pub(super) fn commit(&mut self) -> Result<()> {
-        if self.is_frozen {
-            return Ok(());
-        }
         self.stored.clone_from(&self.ledger);
         self.store()
-    }
-
-    /// Keeps the stored ledger at the last round that all tables have, so that the next task reads
-    /// from there. Returns the time since which it has been kept there.
-    pub(super) fn freeze(&mut self, table: &str, offset: i64) -> Result<i64> {
-        let since = *self.stored.stopped_since_ms.get_or_insert_with(now_ms);
-        let is_new = self.stored.stopped_tables.insert(table.to_owned());
-        self.stored.stopped_at = self.stored.stopped_at.max(Some(offset));
-        if !std::mem::replace(&mut self.is_frozen, true) || is_new {
-            self.store()?;
-        }
-        Ok(since)
     }
 
     /// Tells readers at once that a table is about to lose its rows.
@@ -109,22 +91,9 @@ impl StateTable {
         self.store()
     }
 
-    /// Clears the record of the tables that an earlier task stopped, unless one is stopped now.
-    pub(super) fn forget_stop(&mut self) {
-        if !self.is_frozen {
-            for ledger in [&mut self.ledger, &mut self.stored] {
-                ledger.stopped_since_ms = None;
-                ledger.stopped_at = None;
-                ledger.stopped_tables.clear();
-            }
-        }
-    }
-
     /// Returns true if a barrier has ended the direct copies, and readers do not know that yet.
     pub(super) fn is_outdated(&self) -> bool {
-        !self.is_frozen
-            && self.stored.last_direct_copy.is_some()
-            && self.ledger.last_direct_copy.is_none()
+        self.stored.last_direct_copy.is_some() && self.ledger.last_direct_copy.is_none()
     }
 
     /// Commits the stored ledger. Idle tables get no commits, so the state table's completeness
@@ -133,6 +102,7 @@ impl StateTable {
         let mut entries = self.stored.tables.values();
         let is_complete = self.stored.next_offset.is_some()
             && self.stored.last_direct_copy.is_none()
+            && waiting_tables(&self.stored.notes()).is_empty()
             && entries.all(|entry| {
                 entry.defect().is_none()
                     && entry.pending_since_ms.is_none()

@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use highwater_cdc::PENDING_CASCADES_FACT;
 use highwater_cdc::source::{CodedWarning, warning_code};
 use highwater_connector::remedy::{Advice, DISCARDS};
-use highwater_connector::{Fact, Retry, advice, name_part};
-use highwater_sink_task::{Reporter, SWEPT_ROWS_FACT, kept_rows_facts};
+use highwater_connector::{Fact, name_part};
+use highwater_sink_task::copy::Defect;
+use highwater_sink_task::{SWEPT_ROWS_FACT, kept_rows_facts};
 use serde_json::json;
 
-use super::checkpoint::Defect;
 use super::errors::replacement;
 use super::lake::Lake;
 use crate::format::{Type, now_ms};
@@ -49,10 +49,10 @@ impl Counts {
 }
 
 /// Publishes the counters and warnings. The lake must have no uncommitted changes.
-pub(super) fn publish(lake: &Lake, reporter: &Reporter) {
-    let departed = reporter.departed_tables();
+pub(super) fn publish(lake: &Lake) {
+    let departed = lake.reporter.departed_tables();
     let mut status = StatusReport { facts: counters(lake), ..StatusReport::default() };
-    status.add_stopped(lake);
+    status.add_exposed(lake);
     status.add_kept_rows(lake, &departed);
     status.add_defects(lake, &departed);
     status.add_hidden(lake, &departed);
@@ -71,7 +71,7 @@ pub(super) fn publish(lake: &Lake, reporter: &Reporter) {
         warning.report(&mut facts);
     }
     facts.retain(|(_, text)| !text.is_empty());
-    reporter.publish(lake.counts.rows, facts);
+    lake.reporter.publish(lake.counts.rows, facts);
 }
 
 fn counters(lake: &Lake) -> Vec<Fact> {
@@ -94,7 +94,7 @@ fn counters(lake: &Lake) -> Vec<Fact> {
 /// Lists, as JSON, the tables that await a read because a cascade could not be repeated exactly.
 fn pending_cascades(lake: &Lake) -> Option<String> {
     let tables = lake.state.ledger.tables.iter();
-    let pending = tables.filter(|(_, entry)| entry.awaits_read_for(Defect::Cascade));
+    let pending = tables.filter(|(_, entry)| entry.awaits_read_for(Defect::UnloggedCascade));
     let names: Vec<_> = pending.map(|(name, _)| name).collect();
     (!names.is_empty()).then(|| json!(names).to_string())
 }
@@ -115,44 +115,13 @@ impl<'a> StatusReport<'a> {
         self.warnings.push(CodedWarning::new(code, [table], text));
     }
 
-    fn add_stopped(&mut self, lake: &'a Lake) {
-        let names: Vec<_> = lake.stopped.keys().map(String::as_str).collect();
-        self.facts.push(("tables_stopped", names.join(", ")));
-        self.incomplete.extend(names);
-        let retried =
-            lake.state.ledger.stopped_tables.iter().filter(|it| !lake.stopped.contains_key(*it));
-        if let Some(name) = retried.clone().next() {
-            let text = format!("table {name} was stopped, and is being retried");
-            self.warn(warning_code::TABLE_STOPPED, name, text);
-        }
-        self.incomplete.extend(retried.map(String::as_str));
-
-        let mut errors = lake.stopped.iter().map(|(name, stop)| (name, &stop.error));
-        for (name, error) in errors.clone().take(MAX_LISTED) {
-            let text = advice!(
-                "table {name} is stopped by {}: {}; {}",
-                error.code,
-                error.what,
-                error.remedy
-            );
-            self.warn(warning_code::TABLE_STOPPED, name, text);
-        }
-
-        let exposed =
-            lake.stopped.iter().filter_map(|(name, it)| Some((name, it.exposure.as_ref()?)));
+    fn add_exposed(&mut self, lake: &Lake) {
+        let exposed = lake.closed.iter().filter_map(|(name, it)| Some((name, it.as_ref()?)));
         for (name, cause) in exposed.take(MAX_LISTED) {
             let text = format!(
                 "table {name} still shows an excluded column: {cause}; to hide it now, drop the Iceberg table"
             );
             self.warn(VALUES_REMAIN, name, text);
-        }
-
-        // A command that waits for the sink fails with this error and remedy.
-        if let Some((name, error)) = errors.find(|(_, error)| error.retry == Retry::Never) {
-            let what = format!("table {name} is stopped by {}: {}", error.code, error.what);
-            self.facts
-                .extend([("table_failure", what), ("table_remedy", error.remedy.to_string())]);
-            error.remedy.add_steps_to(&mut self.facts);
         }
     }
 
@@ -182,7 +151,7 @@ impl<'a> StatusReport<'a> {
             updated.filter_map(|(name, entry)| Some((name, entry, entry.defect()?))).collect();
         let [(name, entry, cause), others @ ..] = &all[..] else { return };
         let others = and_others(others.len(), "are incomplete");
-        let remedy = match entry.defects.contains_key(&Defect::ChangedOutside) {
+        let remedy = match entry.defects.contains_key(&Defect::OutsideChange) {
             true => {
                 "undo that with highwater pipeline repair; if no rows differ, run highwater snapshot"
             }
@@ -202,13 +171,15 @@ impl<'a> StatusReport<'a> {
     fn add_hidden(&mut self, lake: &'a Lake, departed: &BTreeSet<String>) {
         let mut hidden = Vec::new();
         let mut overdue = Vec::new();
-        for (name, _, entry) in
+        for (name, mirror, entry) in
             lake.tables().filter(|(name, it, _)| it.writer.has_draft() && !departed.contains(*name))
         {
             hidden.push(name.as_str());
-            if entry
-                .pending_since_ms
-                .is_some_and(|since| now_ms().saturating_sub(since) > MAX_HIDDEN_MS)
+            // The engine reports why a table waits.
+            if mirror.waits_at.is_none()
+                && entry
+                    .pending_since_ms
+                    .is_some_and(|since| now_ms().saturating_sub(since) > MAX_HIDDEN_MS)
             {
                 overdue.push(name.as_str());
             }
@@ -246,7 +217,7 @@ fn ineffective_settings(lake: &Lake) -> Vec<String> {
 }
 
 fn can_judge_settings(lake: &Lake) -> bool {
-    !lake.mirrors.is_empty() && lake.stopped.is_empty()
+    !lake.mirrors.is_empty() && lake.closed.is_empty() && lake.behind.is_empty()
 }
 
 /// Returns a warning for each setting whose table or column the sink has not received.
@@ -292,7 +263,7 @@ fn ineffective_choice_reason(lake: &Lake, table: &str, text: &str) -> Option<Str
         let choice = mirror.checkpoint.choice.as_ref();
         choice.is_some_and(|(origin, own)| own == text && (origin == table || name == table))
     });
-    if text.is_empty() || is_applied || lake.rebuilds.replaces(table, lake.position) {
+    if text.is_empty() || is_applied || lake.rebuilds.replaces(table, lake.position_of(table)) {
         return None;
     }
     if entry.is_removed {

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use highwater_connector::remedy::Action;
 use highwater_connector::{SinkContext, TopicPartition, advice};
 use highwater_sink_task::selection::Selection;
-use highwater_sink_task::{Claim, CommitPolicy, ErrorCodes, Reporter, Store, rebuilds_of};
+use highwater_sink_task::{Claim, CommitPolicy, CopySink, ErrorCodes, Reporter};
 use tokio::runtime::Handle;
 
 use super::apply::Applier;
@@ -15,6 +15,7 @@ use super::destination::LakeDestination;
 use super::errors::{ERRORS, NOT_A_TRAIL, Result, interrupted, not_a_trail, stop};
 use super::lake::Lake;
 use super::reader::LakeReader;
+use super::state::StateTable;
 use super::writer::{Writer, step_reporter};
 use crate::settings::Settings;
 use crate::table::ProgressHook;
@@ -41,7 +42,7 @@ pub(crate) async fn move_offset(
     wanted: BTreeMap<TopicPartition, Option<i64>>,
 ) -> Result<()> {
     blocking(move || {
-        let mut state = Lake::connect(Arc::new(settings))?.state;
+        let mut state = StateTable::open(&settings.target.connect()?, &settings)?;
         for (partition, offset) in wanted {
             if offset.is_none()
                 || state.ledger.topic.as_deref().is_none_or(|topic| *topic == *partition.topic)
@@ -60,9 +61,8 @@ fn claim(
     partition: &TopicPartition,
     reporter: Reporter,
 ) -> Result<Lake> {
-    let mut lake = Lake::connect(settings)?;
-    lake.rebuilds = rebuilds_of(&reporter);
-    let step = step_reporter(reporter, lake.settings.connector.clone());
+    let mut lake = Lake::connect(settings, reporter)?;
+    let step = step_reporter(&lake);
     // A stopped task is noticed between two tables.
     lake.progress = ProgressHook::new(move || drop(step()));
 
@@ -92,9 +92,9 @@ fn claim(
 }
 
 #[async_trait]
-impl Store for IcebergStore {
+impl CopySink for IcebergStore {
     type Reader = LakeReader;
-    type Destination = LakeDestination;
+    type Store = LakeDestination;
 
     const ERRORS: ErrorCodes = ERRORS;
 
@@ -131,15 +131,14 @@ impl Store for IcebergStore {
         let settings = Arc::clone(&self.settings);
         let shared = Arc::clone(context);
         let claimed = partition.clone();
-        let lake_reporter = reporter.clone();
-        let lake = blocking(move || claim(settings, &*shared, &claimed, lake_reporter)).await?;
+        let lake = blocking(move || claim(settings, &*shared, &claimed, reporter)).await?;
         let ledger = &lake.state.ledger;
         let checkpoints = [(partition.clone(), ledger.applied())].into();
-        let omissions = ledger.omissions.values().cloned().collect();
+        let omissions = ledger.notes();
         let copies = ledger.tables.values().filter(|entry| !entry.is_removed);
         let copies = copies.filter_map(|entry| entry.table_id.clone()).collect();
-        let applier = Applier::new(lake, Arc::clone(context), Handle::current(), reporter.clone());
-        let writer = Writer::new(applier, reporter);
+        let applier = Applier::new(lake, Arc::clone(context), Handle::current());
+        let writer = Writer::new(applier);
         let destination = LakeDestination::start(writer, partition.clone(), &self.settings)?;
         let mut claim = Claim::new(destination, checkpoints);
         claim.omissions = omissions;

@@ -2,19 +2,17 @@
 
 mod direct;
 mod pipeline;
+mod waits;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use highwater_connector::{AllowedPaths, SinkConnector as _};
 use highwater_sink_conformance::{self as conformance, Scenario, Subject};
-use highwater_sink_task::Store;
+use highwater_sink_task::CopySink;
 use tempfile::TempDir;
 
 use super::IcebergStore;
-use super::errors::bad_record;
-use super::lake::Lake;
 use crate::settings::Settings;
 use crate::{Allowed, IcebergSink, Inspector, TargetUrl};
 
@@ -61,7 +59,7 @@ impl Subject for Folder {
         std::fs::create_dir(self.lake()).unwrap();
     }
 
-    fn store(&self) -> impl Store {
+    fn store(&self) -> impl CopySink {
         IcebergStore::new(self.settings())
     }
 
@@ -81,29 +79,6 @@ impl Subject for Folder {
 #[tokio::test]
 async fn a_folder_passes_every_scenario() {
     conformance::run(&mut Folder::new()).await;
-}
-
-#[tokio::test]
-async fn a_stop_is_remembered_until_its_record_is_read_again() {
-    let mut folder = Folder::new();
-    folder.reset().await;
-    let connect = || {
-        let mut settings = folder.settings();
-        settings.isolates_tables = true;
-        let mut lake = Lake::connect(Arc::new(settings)).unwrap();
-        lake.claim().unwrap();
-        lake
-    };
-
-    let mut first = connect();
-    first.position = 7;
-    first.stop_table("public.t", bad_record("it does not fit")).unwrap();
-
-    let mut second = connect();
-    for (next_offset, is_remembered) in [(0, true), (7, true), (8, false)] {
-        second.test_stopped(next_offset, true).unwrap();
-        assert_eq!(second.state.ledger.stopped_tables.contains("public.t"), is_remembered);
-    }
 }
 
 #[tokio::test]

@@ -180,6 +180,7 @@ impl Mirror {
                 None => self.writer.delete(old.clone())?,
             }
             self.is_changed = true;
+            self.is_in_round = true;
             effect.rows.push(ParentRow { offset: parent.offset, old, new });
         }
         Ok(effect)
@@ -242,7 +243,7 @@ impl Applier {
                 let (mut effect, child_columns) = self.run_key(keys, key, columns, parents)?;
                 // The changed rows no longer match, so each search finds others.
                 if effect.has_more {
-                    self.reporter.step()?;
+                    self.lake.reporter.step()?;
                 } else {
                     chunks.next();
                 }
@@ -278,6 +279,13 @@ impl Applier {
         let found =
             entries.find(|(_, it)| !it.is_removed && it.table_id.as_ref() == Some(&key.table_id));
         let Some((source, entry)) = found else { return Ok(unknown()) };
+        // If only the parent has waited, the child has later changes, which the action must not touch.
+        let committed = self.lake.committed_offset(source);
+        if parents.iter().any(|parent| parent.offset < committed) {
+            let effect = CascadeEffect { is_inexact: true, ..CascadeEffect::default() };
+            return Ok((effect, ReferencedColumns::new()));
+        }
+
         let Some(child) = self.lake.mirrors.get_mut(source) else { return Ok(unknown()) };
         let ids = referenced_column_ids(keys, &key.table_id).into_iter();
         let child_columns = ids.filter_map(|id| Some((id, child.column_with_id(id)?))).collect();
@@ -285,8 +293,10 @@ impl Applier {
             Ok(mut effect) => {
                 // A missed delete only leaves extra rows, but a missed update hides rows from the search.
                 let may_have_moved = key.on_update == KeyAction::Cascade;
-                effect.lacks_rows |=
-                    entry.defects.keys().any(|defect| may_have_moved || *defect != Defect::Cascade);
+                effect.lacks_rows |= entry
+                    .defects
+                    .keys()
+                    .any(|defect| may_have_moved || *defect != Defect::UnloggedCascade);
                 Ok((effect, child_columns))
             }
             Err(error) => self.lake.stop_table(&source.clone(), error).map(|()| unknown()),
@@ -294,19 +304,22 @@ impl Applier {
     }
 
     /// Records a defect for each table that the action of `keys[first]` reaches indirectly, and with
-    /// `includes_own` for the key's own table. Skips tables that have already committed `offset`.
+    /// `includes_own` for the key's own table. Skips tables that have already applied `offset`.
     fn note_missed(&mut self, keys: &[Cascade], first: usize, includes_own: bool, offset: i64) {
         let reached = reached_keys(&keys.iter().collect::<Vec<_>>(), first);
         // In a cycle, the key's own table is also below it.
         let is_cyclic = reached.iter().any(|at| keys[*at].table_id == keys[first].parent_id);
         let missed = &reached[usize::from(!includes_own && !is_cyclic)..];
-        for (source, entry) in &mut self.lake.state.ledger.tables {
-            if missed.iter().any(|at| entry.table_id.as_ref() == Some(&keys[*at].table_id))
-                && let Some(mirror) = self.lake.mirrors.get(source)
-                && mirror.checkpoint.next_offset <= offset
-            {
-                entry.note(Defect::Cascade, offset);
-            }
+        let tables = self.lake.state.ledger.tables.iter().filter(|(source, entry)| {
+            let lacks_record = match self.lake.mirrors.get(*source) {
+                Some(mirror) => mirror.checkpoint.next_offset <= offset,
+                None => self.lake.closed.contains_key(*source),
+            };
+            (lacks_record || offset < self.lake.committed_offset(source))
+                && missed.iter().any(|at| entry.table_id.as_ref() == Some(&keys[*at].table_id))
+        });
+        for source in tables.map(|(source, _)| source.clone()).collect::<Vec<_>>() {
+            self.lake.state.ledger.entry(&source).note(Defect::UnloggedCascade, offset);
         }
     }
 }

@@ -187,11 +187,15 @@ impl Applier {
         for (table, mirror) in &mut self.lake.mirrors {
             let checkpoint = &mirror.checkpoint;
             let id = checkpoint.mapping.table_id.as_ref();
-            if checkpoint.has_rows && id.and_then(|id| newest.get(id)).is_some_and(is_merged) {
+            if checkpoint.has_rows
+                && mirror.waits_at.is_none()
+                && id.and_then(|id| newest.get(id)).is_some_and(is_merged)
+            {
                 self.layouts.remove(table);
                 self.lake.state.ledger.entry(table).is_removed = true;
                 mirror.truncate()?;
                 mirror.is_changed = true;
+                mirror.is_in_round = true;
                 is_changed = true;
             }
         }
@@ -208,7 +212,7 @@ impl Applier {
         }
 
         entry.is_removed = true;
-        if entry.defects.contains_key(&Defect::Lost)
+        if entry.defects.contains_key(&Defect::LostCopy)
             && !self.lake.mirrors.contains_key(change.table)
         {
             tracing::warn!(

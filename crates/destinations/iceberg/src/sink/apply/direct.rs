@@ -34,10 +34,10 @@ pub(in crate::sink) struct LoadedCopy {
 }
 
 impl LoadedCopy {
-    /// Confirms the copy after a commit. If that has left out the table or the ledger, the source
-    /// sees an interruption instead.
+    /// Confirms the copy after a commit. If that has left out the table, the source sees an
+    /// interruption instead.
     pub(in crate::sink) fn conclude(self, lake: &Lake) {
-        if !lake.state.is_frozen && lake.mirrors.contains_key(&self.table) {
+        if lake.mirrors.contains_key(&self.table) {
             self.receipt.confirm();
         }
     }
@@ -130,8 +130,13 @@ impl Applier {
         match end {
             OfferEnd::Loaded(receipt) => Ok(Some(LoadedCopy { table: table.to_owned(), receipt })),
             OfferEnd::Refused(Sequel::Snapshot) => Ok(None),
+            // The offer has passed while the table waited.
+            OfferEnd::Refused(Sequel::Missed) if self.lake.is_replayed(record.offset) => {
+                self.lake.note_gap(table, record.offset);
+                Ok(None)
+            }
             OfferEnd::Refused(Sequel::Missed) => {
-                self.lake.state.ledger.entry(table).note(Defect::Skipped, record.offset);
+                self.lake.state.ledger.entry(table).note(Defect::SkippedChange, record.offset);
                 Ok(None)
             }
         }
@@ -168,7 +173,7 @@ impl Applier {
         match failure {
             LoadFailure::NeedsTrail(reason) => Ok(reason),
             LoadFailure::Sink(error) => {
-                self.lake.stop_table(table, error)?;
+                self.lake.close_table(table, error)?;
                 Ok(NOT_WRITTEN.to_owned())
             }
         }
@@ -178,8 +183,6 @@ impl Applier {
     fn obstacle_to_load(&self, table: &str) -> Option<&'static str> {
         if self.lake.settings.is_history {
             Some("each row of a history needs an offset of its own")
-        } else if self.lake.state.is_frozen {
-            Some("a table of the sink is stopped")
         } else if self.lake.rebuilds.is_requested(table) {
             Some("its copy is being rebuilt")
         } else if self.lake.has_passed_on(table) {
@@ -255,7 +258,7 @@ impl Applier {
 
             count += load.write(self.written_mirror(table)?, &batch)?;
             self.lake.limit_memory()?;
-            self.reporter.step()?;
+            self.lake.reporter.step()?;
         }
     }
 

@@ -49,14 +49,24 @@ impl Applier {
                 && (is_quiet || marks.lanes.values().any(|mark| mark.position > it.from_position))
         });
         let mut is_changed = false;
-        for description in reached.values() {
-            let Some(mirror) = self.lake.mirrors.get_mut(&description.table) else { continue };
+        let mut failures = Vec::new();
+        for (source, mirror) in &mut self.lake.mirrors {
+            let id = mirror.checkpoint.mapping.table_id.as_ref();
+            let Some(description) = id.and_then(|id| reached.get(id)) else { continue };
+            // The record of a rename can be among those that wait.
+            if description.table != *source && mirror.waits_at.is_none() {
+                continue;
+            }
             match mirror.drop_excluded(description) {
                 Ok(has_dropped) => is_changed |= has_dropped,
-                Err(error) => self.lake.stop_table(&description.table, error)?,
+                Err(error) => failures.push((source.clone(), error)),
             }
         }
-        self.lake.exclude_from_stopped(&reached);
+
+        for (source, error) in failures {
+            self.lake.close_table(&source, error)?;
+        }
+        self.lake.exclude_from_closed(&reached);
         Ok(is_changed)
     }
 }

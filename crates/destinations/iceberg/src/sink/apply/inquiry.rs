@@ -1,17 +1,16 @@
-//! Asks the source whether a migration is over, and requests snapshots of incomplete tables.
+//! Asks the source whether a migration is over, and finds the tables that need a new read.
 //!
 //! The documentation of the `sink` module defines stamps and barriers.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use highwater_connector::SourceBarrier;
-use highwater_sink_task::copy::RequestPace;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use super::{Applier, Defect, Mirror, Result};
+use super::{Applier, Defect, Mirror};
 use crate::sink::status::unmatched_settings;
 
 /// The time for which a commit waits for a new barrier, so that a harmless change needs no draft.
@@ -20,7 +19,7 @@ const STAMPS_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// A barrier that the sink has requested and not passed yet.
-struct PendingBarrier {
+pub(super) struct PendingBarrier {
     /// Passing the barrier confirms the changes before this offset.
     covers: i64,
     began: Instant,
@@ -33,20 +32,6 @@ impl Drop for PendingBarrier {
     fn drop(&mut self) {
         self.task.abort();
     }
-}
-
-/// A table's last repair.
-struct RepairRequest {
-    pace: RequestPace,
-    /// The offset of the schema change that caused it.
-    migration: Option<i64>,
-}
-
-/// The barrier and the repairs that the sink has requested from the source.
-#[derive(Default)]
-pub(super) struct SourceRequests {
-    pending: Option<PendingBarrier>,
-    repairs: BTreeMap<String, RepairRequest>,
 }
 
 impl Applier {
@@ -97,45 +82,39 @@ impl Applier {
                 mirror.hold_until_checked(offset);
                 mirror.checkpoint.needs_barrier = true;
                 // A pending barrier may precede the migration.
-                if let Some(pending) = self.inquiry.pending.as_mut().filter(|_| altered.is_some()) {
+                if let Some(pending) = self.barrier.as_mut().filter(|_| altered.is_some()) {
                     pending.covers = pending.covers.min(offset);
                 }
             }
         }
     }
 
-    /// Requests a barrier if a table needs one, and acts on one that `next_offset` has passed.
-    pub(in crate::sink) fn consult_source(
-        &mut self,
-        next_offset: i64,
-        wait: Duration,
-        departed: &BTreeSet<String>,
-    ) -> Result<()> {
-        for (source, mirror) in &mut self.lake.mirrors {
-            mirror.is_departed = departed.contains(source);
-        }
-
+    /// Requests a barrier if a table needs one, and acts on one that `next_offset` has passed. A table
+    /// that waits has not passed it.
+    pub(in crate::sink) fn consult_source(&mut self, next_offset: i64, wait: Duration) {
         // A table's first stamp must precede its first barrier.
         if self.lake.mirrors.values().any(|mirror| mirror.needs_stamp) {
             self.compare_stamps(next_offset);
         }
 
-        let table_offsets =
-            self.lake.mirrors.values().filter_map(|it| it.checkpoint.doubt.or(it.first_stamped));
+        let current = self.lake.mirrors.values().filter(|it| it.waits_at.is_none());
+        let table_offsets = current.filter_map(|it| it.checkpoint.doubt.or(it.first_stamped));
         let mut unconfirmed_offsets = table_offsets.chain(self.lake.state.ledger.last_direct_copy);
-        if self.inquiry.pending.is_none()
+        // Only a barrier tells a new task whether the source can replace a table's rows.
+        if self.barrier.is_none()
             && (unconfirmed_offsets.any(|offset| offset < next_offset)
-                || !self.due_repairs().is_empty()
+                || !self.lake.has_passed_barrier && !self.wanted_reads().is_empty()
                 || self.withholds_warnings())
         {
-            self.inquiry.pending = Some(self.request_barrier(next_offset));
+            self.barrier = Some(self.request_barrier(next_offset));
         }
 
-        let Some(pending) = &mut self.inquiry.pending else { return Ok(()) };
+        let Some(pending) = &mut self.barrier else { return };
         if pending.answer.is_none() {
             // A barrier also waits for running snapshots, whose rows should not wait for it.
-            let is_reading =
-                self.lake.state.ledger.tables.values().any(|it| it.snapshot_from.is_some());
+            let is_reading = self.lake.state.ledger.tables.iter().any(|(source, entry)| {
+                entry.snapshot_from.is_some() && !self.lake.behind.contains_key(source)
+            });
             let remaining_wait = if is_reading {
                 Duration::ZERO
             } else {
@@ -145,10 +124,11 @@ impl Applier {
         }
 
         let Some(barrier) = pending.answer.take_if(|barrier| barrier.offset <= next_offset) else {
-            return Ok(());
+            return;
         };
 
-        for (source, mirror) in &mut self.lake.mirrors {
+        for (source, mirror) in self.lake.mirrors.iter_mut().filter(|(_, it)| it.waits_at.is_none())
+        {
             let is_stale = barrier.stale_tables.contains(source);
             // Only an operator ends the hold of a stale table, so it amounts to stopping that table.
             mirror.may_be_refilled =
@@ -160,17 +140,16 @@ impl Applier {
             checkpoint.needs_barrier &= doubt.is_none();
             if let Some(offset) = doubt.or(unchecked).filter(|_| is_stale && !checkpoint.is_history)
             {
-                self.lake.state.ledger.entry(source).note(Defect::Unfilled, offset);
+                self.lake.state.ledger.entry(source).note(Defect::Replaced, offset);
             }
         }
 
         self.lake.state.ledger.last_direct_copy.take_if(|offset| *offset < pending.covers);
         self.lake.has_passed_barrier = true;
-        self.inquiry.pending = None;
+        self.barrier = None;
         if self.lake.mirrors.values().all(|mirror| mirror.checkpoint.doubt.is_none()) {
             self.displaced.clear();
         }
-        self.due_repairs().into_iter().try_for_each(|source| self.request_repair(source))
     }
 
     /// Returns true if a setting has matched no table or column yet, but its table may still arrive.
@@ -202,33 +181,24 @@ impl Applier {
 
     /// Returns the tables that miss changes which the source does not log. Other defects, such as
     /// a skipped record or another writer's change, need an operator's decision.
-    fn due_repairs(&self) -> Vec<String> {
-        let due = self.lake.tables().filter(|(source, mirror, entry)| {
-            (entry.awaits_read_for(Defect::Unfilled) || entry.awaits_read_for(Defect::Cascade))
-                && !mirror.checkpoint.is_history
-                && entry.snapshot_from.or(mirror.checkpoint.doubt).is_none()
-                && !mirror.is_departed
-                && self.next_repair(source).is_some()
-        });
-        due.map(|(source, ..)| source.clone()).collect()
-    }
+    pub(in crate::sink) fn wanted_reads(&self) -> BTreeMap<String, Defect> {
+        let mut wanted = BTreeMap::new();
+        if self.lake.settings.is_history {
+            return wanted;
+        }
 
-    /// Returns the record of a repair that is requested now, or `None` if it would be too early.
-    fn next_repair(&self, source: &str) -> Option<RepairRequest> {
-        let entry = self.lake.state.ledger.tables.get(source)?;
-        let migration = entry.defects.get(&Defect::Unfilled).copied();
-        let last = self.inquiry.repairs.get(source);
-
-        let is_new_migration = last.is_some_and(|last| migration > last.migration);
-        let now = Instant::now().into();
-        let pace = RequestPace::next(last.map(|last| last.pace), is_new_migration, now)?;
-        Some(RepairRequest { pace, migration })
-    }
-
-    fn request_repair(&mut self, source: String) -> Result<()> {
-        let Some(request) = self.next_repair(&source) else { return Ok(()) };
-        self.runtime.block_on(self.context.request_repair(&self.trail(), &source))?;
-        self.inquiry.repairs.insert(source, request);
-        Ok(())
+        for (source, entry) in &self.lake.state.ledger.tables {
+            let mut defects = [Defect::Replaced, Defect::UnloggedCascade].into_iter();
+            let Some(defect) = defects.find(|it| entry.awaits_read_for(*it)) else { continue };
+            let is_due = match self.lake.mirrors.get(source) {
+                // Before the barrier, the source may still decide on a read of its own.
+                Some(mirror) => mirror.checkpoint.doubt.is_none(),
+                None => !entry.defects.contains_key(&Defect::LostCopy),
+            };
+            if is_due {
+                wanted.insert(source.clone(), defect);
+            }
+        }
+        wanted
     }
 }

@@ -36,7 +36,7 @@ impl Applier {
 
         if self.lake.rebuilds.replaces(table, record.offset) {
             // Otherwise the end of an earlier snapshot would declare the table complete.
-            self.lake.state.ledger.entry(table).note(Defect::Skipped, record.offset);
+            self.lake.state.ledger.entry(table).note(Defect::SkippedChange, record.offset);
             return Ok(());
         }
 

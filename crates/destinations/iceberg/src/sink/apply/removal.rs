@@ -5,8 +5,7 @@ use std::sync::Arc;
 use highwater_cdc::batch::TableVersion;
 use highwater_sink_task::{KeptRows, Removal, ReplacingRead, review};
 
-use super::{Applier, Change};
-use crate::sink::checkpoint::Defect;
+use super::{Applier, Change, Defect};
 use crate::sink::errors::{Result, rows_at_risk};
 use crate::table::AbsentRows;
 
@@ -56,7 +55,7 @@ impl Applier {
     ) -> Result<Option<KeptRows>> {
         let entry = self.lake.state.ledger.entry(table);
         let has_known_extra_rows =
-            entry.kept.is_some() || entry.defects.contains_key(&Defect::ChangedOutside);
+            entry.kept.is_some() || entry.defects.contains_key(&Defect::OutsideChange);
         let removal = Removal { rows, table_rows, has_known_extra_rows, ..Removal::default() };
         self.runtime.block_on(review(&*self.context, read, &removal))
     }

@@ -137,7 +137,7 @@ impl Applier {
                 }
             }
             if count % STEP_ROWS == 0 {
-                self.reporter.step()?;
+                self.lake.reporter.step()?;
             }
         }
 

@@ -1,135 +1,92 @@
-//! Continues without a table that fails, and frees a full disk.
+//! Reports a table that fails to the engine, tests it, and frees a full disk.
 //!
-//! While a table is stopped, the others commit but the ledger does not. That is the state after a
-//! crash within a round, so the table catches up when the task starts again.
+//! A writer that has failed loses its uncommitted changes. If the round has records of its table, the
+//! round must therefore fail too. The engine then repeats it without that table.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use highwater_connector::{ConnectorError, Retry, TableDescription};
+use highwater_connector::{ConnectorError, TableDescription};
+use highwater_sink_task::copy::Defect;
 
 use super::Lake;
 use crate::catalog::TableName;
 use crate::error::UNAVAILABLE;
-use crate::format::now_ms;
-use crate::sink::checkpoint::{Defect, Stored as _};
-use crate::sink::errors::{RECORD, Result, concerns_table, interrupted, needs_new_table};
+use crate::sink::checkpoint::Stored as _;
+use crate::sink::errors::{Result, concerns_table, interrupted, needs_new_table, round_discarded};
 use crate::table::{TableOptions, TableWriter, withdraw_fields};
 
-/// The minimum time before a stopped table is tested, if its error needs an operator.
-const MIN_PAUSE: Duration = Duration::from_secs(10);
-const MAX_PAUSE: Duration = Duration::from_secs(600);
-/// The pause after a failed test, as a multiple of its duration. Other tables wait during a test.
-const TEST_PAUSE_FACTOR: u32 = 10;
 /// The free space below which a failure counts as a full disk, even with small files.
 const MIN_FREE_BYTES: u64 = 64 << 20;
 
-/// A table that this task no longer writes, and the reason.
-pub(in crate::sink) struct Stop {
-    pub(in crate::sink) error: ConnectorError,
-    /// The reason why readers still see an excluded column.
-    pub(in crate::sink) exposure: Option<String>,
-    /// The time of the next write test. `None` after a bad record, which needs new settings or a rebuild.
-    test_at: Option<Instant>,
-}
-
 impl Lake {
-    /// Stops writing a table, and discards its uncommitted changes. Returns the error if it must end the task.
-    pub(in crate::sink) fn stop_table(
+    /// Closes and stops a table that the current record has not changed. Fails if the round cannot
+    /// continue without the table, or if the error must end the task.
+    pub(in crate::sink) fn close_table(
         &mut self,
         source: &str,
         error: ConnectorError,
     ) -> Result<()> {
         if needs_new_table(&error) {
-            if self.rebuilds.replaces(source, self.position) {
-                tracing::warn!(table = source, %error, "the table waits for its rebuild");
-                self.mirrors.remove(source);
-                self.set_aside.insert(source.to_owned());
-                self.state.ledger.entry(source).note(Defect::Skipped, self.position);
+            if self.rebuilds.replaces(source, self.position_of(source)) {
+                self.put_aside(source, &error);
                 return Ok(());
             }
             self.rebuilds.note_stop(source);
         }
-
         if !self.settings.isolates_tables || !concerns_table(&error) || self.is_disk_full(&error) {
             return Err(error);
         }
-        if self.stopped.contains_key(source) {
+        // A table that has left the selection has no record to wait for.
+        if self.mirrors.contains_key(source) && self.reporter.departed_tables().contains(source) {
+            self.put_aside(source, &error);
             return Ok(());
         }
 
-        let since_ms = self.state.freeze(source, self.position)?;
-        // A test can pass although the table fails again, and each restart reads more records.
-        let age = Duration::from_millis(now_ms().saturating_sub(since_ms).max(0).cast_unsigned());
-        let shortest = if error.retry == Retry::Never { MIN_PAUSE } else { Duration::ZERO };
-        let test_at =
-            (error.code != RECORD).then(|| Instant::now() + age.clamp(shortest, MAX_PAUSE));
-        let error = error.of(&self.settings.connector);
-        tracing::error!(table = source, %error, "the table is stopped, and the others continue");
+        let is_in_round = self.mirrors.remove(source).is_some_and(|mirror| mirror.is_in_round);
+        self.closed.insert(source.to_owned(), None);
+        self.reporter.stop_table(source, None, error.of(&self.settings.connector));
+        if is_in_round { Err(round_discarded(source)) } else { Ok(()) }
+    }
+
+    fn put_aside(&mut self, source: &str, error: &ConnectorError) {
+        tracing::warn!(table = source, %error, "the table is not written until it is read again");
+        let position = self.position_of(source);
         self.mirrors.remove(source);
-        self.stopped.insert(source.to_owned(), Stop { error, exposure: None, test_at });
-        Ok(())
+        self.set_aside.insert(source.to_owned());
+        self.state.ledger.entry(source).note(Defect::SkippedChange, position);
     }
 
-    /// Returns true if a table has committed records that this task has yet to read.
-    fn is_replaying(&self, next_offset: i64) -> bool {
-        self.mirrors.values().any(|it| it.checkpoint.next_offset > next_offset)
-    }
-
-    /// Returns true if this task has read the records that the tables of an earlier stop lack.
-    pub(super) fn has_passed_stop(&self, next_offset: i64) -> bool {
-        self.state.ledger.stopped_at.is_none_or(|offset| offset < next_offset)
-            && !self.is_replaying(next_offset)
-    }
-
-    /// Ends the task if a stopped table can be written again, or if no other table is left.
-    pub(in crate::sink) fn test_stopped(
+    /// Stops a table in the middle of a record. Fails the round, unless the table is set aside.
+    pub(in crate::sink) fn stop_table(
         &mut self,
-        next_offset: i64,
-        has_caught_up: bool,
+        source: &str,
+        error: ConnectorError,
     ) -> Result<()> {
-        // A paused task counts as caught up too, although it has not retried anything.
-        if has_caught_up && self.has_passed_stop(next_offset) {
-            self.state.forget_stop();
-        }
-        if let Some(stop) = self
-            .stopped
-            .values()
-            .next()
-            .filter(|_| has_caught_up && self.mirrors.is_empty() && self.set_aside.is_empty())
-        {
-            return Err(stop.error.clone());
-        }
+        self.close_table(source, error)?;
+        if self.set_aside.contains(source) { Ok(()) } else { Err(round_discarded(source)) }
+    }
 
-        // A restart during the replay would keep the other tables from ever getting a new record.
-        let is_replaying = self.is_replaying(next_offset);
-        for source in self.stopped.keys().cloned().collect::<Vec<_>>() {
-            let began = Instant::now();
-            let Stop { error, test_at: Some(due), .. } = &self.stopped[&source] else { continue };
-            if *due > began {
-                continue;
-            }
-            if !is_replaying && self.test_write(&source).is_ok() {
-                return Err(interrupted(format!(
-                    "table {source} is tried again after: {}",
-                    error.what
-                )));
-            }
-            let pause = if is_replaying { MAX_PAUSE } else { began.elapsed() * TEST_PAUSE_FACTOR };
-            self.stopped.entry(source).and_modify(|stop| stop.test_at = Some(began + pause));
+    /// Checks that a stopped table can be written.
+    pub(in crate::sink) fn test_table(&mut self, source: &str) -> Result<()> {
+        // The test would fence an open writer, and with it the changes that the round must commit.
+        if self.mirrors.get(source).is_some_and(|mirror| mirror.is_in_round) {
+            return Ok(());
         }
-        Ok(())
+        self.mirrors.remove(source);
+        self.closed.entry(source.to_owned()).or_default();
+        self.test_write(source)
     }
 
     /// Ends the task if a table that was missing exists again, so that the next task opens it.
     pub(in crate::sink) fn test_missing(&self) -> Result<()> {
         let returned = self.state.ledger.tables.iter().find(|(source, entry)| {
-            entry.defects.contains_key(&Defect::Lost)
+            entry.defects.contains_key(&Defect::LostCopy)
                 && !(entry.is_removed
                     || self.mirrors.contains_key(*source)
                     || self.set_aside.contains(*source)
-                    || self.stopped.contains_key(*source))
+                    || self.closed.contains_key(*source))
                 && matches!(self.catalog.peek(&self.settings.table_name(source)), Ok(Some(_)))
         });
         returned.map_or(Ok(()), |(source, _)| {
@@ -137,22 +94,14 @@ impl Lake {
         })
     }
 
-    /// Lets the ledger advance without the stopped tables that have left the selection.
-    pub(in crate::sink) fn release_departed(&mut self, departed: &BTreeSet<String>, offset: i64) {
-        for (source, _) in self.stopped.extract_if(.., |source, _| departed.contains(source)) {
-            self.state.ledger.entry(&source).note(Defect::Skipped, offset);
-        }
-        self.state.is_frozen &= !self.stopped.is_empty();
-    }
-
-    /// Drops the excluded columns of the stopped tables. `descriptions` are keyed by table id.
-    pub(in crate::sink) fn exclude_from_stopped(
+    /// Drops the excluded columns of the tables that are not open. `descriptions` are keyed by table id.
+    pub(in crate::sink) fn exclude_from_closed(
         &mut self,
         descriptions: &HashMap<String, TableDescription>,
     ) {
-        for source in self.stopped.keys().chain(&self.set_aside).cloned().collect::<Vec<_>>() {
+        for source in self.closed.keys().chain(&self.set_aside).cloned().collect::<Vec<_>>() {
             let exposure = self.exclude_from(&source, descriptions);
-            self.stopped.entry(source).and_modify(|stop| stop.exposure = exposure);
+            self.closed.entry(source).and_modify(|known| *known = exposure);
         }
     }
 

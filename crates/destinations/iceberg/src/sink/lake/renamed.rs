@@ -46,10 +46,8 @@ impl Lake {
         if let Some(mut mirror) = self.mirrors.remove(&former) {
             source.clone_into(&mut mirror.checkpoint.source);
             mirror.is_changed = true;
+            mirror.is_in_round = true;
             self.mirrors.insert(source.to_owned(), mirror);
-        }
-        if let Some(stop) = self.stopped.remove(&former) {
-            self.stopped.insert(source.to_owned(), stop);
         }
         Some(former)
     }

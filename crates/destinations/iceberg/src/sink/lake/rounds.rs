@@ -1,5 +1,7 @@
 //! Commits and maintains the tables, several at a time if their storage is remote.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use highwater_cdc::apply::Applied;
 use highwater_connector::Retry;
 use parking_lot::Mutex;
@@ -16,7 +18,33 @@ const PARALLEL_TABLES: usize = 12;
 /// Reports progress, and fails if the task has stopped.
 type Step<'a> = &'a (dyn Fn() -> Result<()> + Sync);
 
+/// The places in the trail that the tables have reached.
+pub(in crate::sink) struct Positions {
+    /// The checkpoint of the tables that do not wait.
+    pub(in crate::sink) head: Applied,
+    /// The first offset that each waiting table lacks.
+    pub(in crate::sink) behind: BTreeMap<String, i64>,
+    /// The tables whose records the engine withholds. They are in `behind` only after the next commit.
+    pub(in crate::sink) held: BTreeSet<String>,
+}
+
+impl Positions {
+    pub(in crate::sink) fn next_offset(&self) -> i64 {
+        self.head.next_offset.unwrap_or(0)
+    }
+}
+
 impl Lake {
+    /// Tells each open table whether it waits, and whether it has left the selection.
+    pub(in crate::sink) fn follow(&mut self, positions: &Positions) {
+        let departed = self.reporter.departed_tables();
+        for (source, mirror) in &mut self.mirrors {
+            let held_at = positions.held.contains(source).then(|| positions.next_offset());
+            mirror.waits_at = positions.behind.get(source).copied().or(held_at);
+            mirror.is_departed = departed.contains(source);
+        }
+    }
+
     /// Writes the largest buffers to files until the rest fits into the memory budget.
     pub(in crate::sink) fn limit_memory(&mut self) -> Result<()> {
         let mut total: usize =
@@ -74,21 +102,30 @@ impl Lake {
             run_worker();
         });
         drop(queue);
-        failures.into_inner().into_iter().try_for_each(|(source, error, is_fatal)| {
-            if is_fatal { Err(error) } else { self.stop_table(&source, error) }
-        })
+
+        let mut failures = failures.into_inner();
+        if let Some((_, error, _)) = failures.extract_if(.., |(.., is_fatal)| *is_fatal).next() {
+            return Err(error);
+        }
+        // All failures are reported together, because each would otherwise cost a pass.
+        let mut outcome = Ok(());
+        for (source, error, _) in failures {
+            let closed = self.close_table(&source, error);
+            outcome = outcome.and(closed);
+        }
+        outcome
     }
 
     /// Commits each changed table, and then the ledger.
     pub(in crate::sink) fn commit(
         &mut self,
-        applied: &Applied,
+        positions: Positions,
         newest_timestamp: i64,
         step: Step<'_>,
     ) -> Result<()> {
         // All tables were loaded before this check, so a later owner's commit causes a conflict.
         self.state.confirm(&*self.catalog, &self.settings)?;
-        let next_offset = applied.next_offset.unwrap_or(0);
+        let next_offset = positions.next_offset();
         let end = RoundEnd {
             next_offset,
             newest_timestamp,
@@ -106,17 +143,15 @@ impl Lake {
                     || !mirror.writer.has_index() && !mirror.checkpoint.is_history;
                 let guard = (is_heavy && !mirror.writer.is_small()).then(|| memory_lock.lock());
                 step()?;
-                mirror.flush_changes(entry, next_offset - 1)?;
+                mirror.flush_changes(entry, mirror.waits_at.unwrap_or(next_offset) - 1)?;
                 let _guard = guard.filter(|_| reads_in_commit);
                 mirror.commit(entry, end)
             },
         )?;
-        if self.state.ledger.next_offset != applied.next_offset && self.has_passed_stop(next_offset)
-        {
-            self.state.forget_stop();
-            self.state.ledger.stopped_tables.clear();
-        }
-        self.state.ledger.set_applied(applied);
+
+        self.mirrors.values_mut().for_each(|mirror| mirror.is_in_round = false);
+        self.behind = positions.behind;
+        self.state.ledger.set_applied(&positions.head);
         self.state.commit()
     }
 
@@ -148,7 +183,7 @@ impl Lake {
             let Some(mirror) = self.mirrors.get_mut(&source) else { continue };
             match mirror.writer.refresh() {
                 Ok(()) => mirror.note_incidents(self.state.ledger.entry(&source), next_offset - 1),
-                Err(error) => self.stop_table(&source, error.into())?,
+                Err(error) => self.close_table(&source, error.into())?,
             }
         }
         Ok(())

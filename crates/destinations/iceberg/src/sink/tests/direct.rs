@@ -19,7 +19,7 @@ fn declined(reason: &str) -> DirectOutcome {
     DirectOutcome::Declined(reason.to_owned())
 }
 
-fn copy_folder(from: &Path, to: &Path) {
+pub(super) fn copy_folder(from: &Path, to: &Path) {
     fs::create_dir(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
         let path = entry.unwrap().path();

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use highwater_cdc::decode::hw_header;
 use highwater_cdc::direct::{self, Rows};
 use highwater_cdc::{DirectOutcome, DirectReport, DirectSinks};
 use highwater_connector::{
@@ -13,7 +14,7 @@ use highwater_connector::{
     SinkTask as _, SourceBarrier, TableDescription, TableIdentity, TopicPartition,
 };
 use highwater_sink_conformance::Subject as _;
-use highwater_sink_task::ApplyTask;
+use highwater_sink_task::CopyTask;
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
@@ -131,7 +132,7 @@ pub(super) struct TestPipeline {
     configure: fn(&mut Settings),
     trail: Vec<LogRecord>,
     services: Arc<TaskServices>,
-    task: ApplyTask<IcebergStore>,
+    task: CopyTask<IcebergStore>,
 }
 
 impl TestPipeline {
@@ -142,7 +143,7 @@ impl TestPipeline {
             TaskServices { position: AtomicI64::new(0), is_reading: watch::Sender::new(true) };
 
         let mut pipeline = Self {
-            task: ApplyTask::new(IcebergStore::new(folder.settings())),
+            task: CopyTask::new(IcebergStore::new(folder.settings())),
             folder,
             source: "postgresql",
             configure,
@@ -162,8 +163,12 @@ impl TestPipeline {
         let mut settings = self.folder.settings();
         (self.configure)(&mut settings);
 
-        self.task = ApplyTask::new(IcebergStore::new(settings));
+        self.task = CopyTask::new(IcebergStore::new(settings));
         self.task.start(Arc::clone(&self.services) as _).await.unwrap();
+        self.open().await;
+    }
+
+    async fn open(&mut self) {
         self.task.open(&[(partition(), 0)].into()).await.unwrap();
     }
 
@@ -200,6 +205,18 @@ impl TestPipeline {
             headers: vec![(HW_HEADER.to_owned(), hw.encode().into())],
         });
         self.trail.last_mut().unwrap()
+    }
+
+    /// Appends the inserts of one source transaction.
+    pub(super) fn append_transaction(&mut self, rows: &[(&str, Value)]) {
+        let position = format!("{:08}", self.trail.len());
+        for (index, (table, row)) in (0..).zip(rows) {
+            let record = self.append(table, "c", row);
+            let count = Some(index + 1).filter(|count| *count == rows.len() as u64);
+            let own = hw_header(&record.headers).unwrap();
+            let hw = Hw { position: position.clone(), index, count, ..own };
+            record.headers = vec![(HW_HEADER.to_owned(), hw.encode().into())];
+        }
     }
 
     /// Appends a snapshot whose rows have the ids from 1.
@@ -239,21 +256,30 @@ impl TestPipeline {
         self.services.is_reading.send_replace(false);
     }
 
+    /// Passes the unread records to the task, and opens it again whenever it needs a new pass.
     async fn deliver(&mut self) {
-        let position = &self.services.position;
-        while let unread @ [_, ..] = &self.trail[position.load(Ordering::Relaxed) as usize..] {
+        let services = Arc::clone(&self.services);
+        loop {
+            if self.task.needs_reopening() {
+                self.open().await;
+            }
+            let unread = &self.trail[services.position.load(Ordering::Relaxed) as usize..];
+            if unread.is_empty() {
+                return;
+            }
             let records: Vec<_> = unread.iter().cloned().map(SinkRecord::raw).collect();
             let count = self.task.put(&records).await.unwrap();
-            position.fetch_add(count as i64, Ordering::Relaxed);
+            services.position.fetch_add(count as i64, Ordering::Relaxed);
         }
     }
 
-    pub(super) async fn wait_until(&self, is_done: impl Fn(&Self) -> bool) {
+    pub(super) async fn wait_until(&mut self, is_done: impl Fn(&Self) -> bool) {
         let began = Instant::now();
         while !is_done(self) {
             assert!(self.task.trouble().is_none(), "{:?}", self.task.trouble());
             assert!(began.elapsed() < TIMEOUT, "{:?}", self.task.facts());
             tokio::time::sleep(Duration::from_millis(10)).await;
+            self.deliver().await;
         }
     }
 
