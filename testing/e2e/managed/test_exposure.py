@@ -72,7 +72,8 @@ class Exposure(TwoDatabasesTest):
 
     def test_a_full_copy_is_never_open(self) -> None:
         cluster = self.start(WITNESS)
-        self.assertRegex(self.replicate(), r"let service_role read .* row security in the source: public.note")
+        self.replicate()
+        self.assertEqual(cluster.run("SELECT has_table_privilege('service_role', 'note', 'SELECT')", "moved"), "f")
         self.add_later_tables(cluster)
         self.replicate()
         self.wait_for_table(cluster, "moved", "later")

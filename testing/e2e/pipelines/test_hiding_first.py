@@ -43,7 +43,7 @@ class HidingFirst(UnattendedTest):
         self.add_customer()
         self.write({"replica": self.login("copy")}, tables=["nothing"], exclude_columns=["card"])
         self.follow()
-        self.expect("customers", "1|Ada|CARD-1\n2|Grace")
+        self.expect("customers", "1|Ada\n2|Grace")
 
         self.write({"replica": self.login("copy")})
         self.is_degraded("Send the hidden")

@@ -58,7 +58,7 @@ class OneServer(MoveTest):
         self.assertIn(f"write url: {self.url('other')}", printed)
         self.assertNotIn("keeps bookkeeping", printed)
         self.sql("INSERT INTO customers VALUES (2, 'Bob', 'CARD-2')", "other")
-        self.expect("customers", "1|Ada|CARD-1\n2|Bob")
+        self.expect("customers", "1|Ada\n2|Bob")
 
         del destinations["moved"]
         self.write(destinations, url=self.url("other"), exclude_columns=["customers.card"])

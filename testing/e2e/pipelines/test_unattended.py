@@ -26,7 +26,7 @@ class Unattended(UnattendedTest):
         self.write_all(["customers.card", "salaries.amuont"], ["customers.nmae", "customers.name"])
         self.run_file()
         self.order(2)
-        self.expect("customers", "1|Ada|CARD-1\n2")
+        self.expect("customers", "1\n2")
         self.assertNotIn("HIDDEN", self.sent() + events_until(self.server, "shop-app", "order 2"))
         self.is_degraded("no column salaries.amuont")
 

@@ -2,8 +2,6 @@
 
 # suite: packages=confluent-kafka==2.16.2 full
 
-import json
-import socket
 import time
 
 from confluent_kafka import Producer
@@ -88,17 +86,3 @@ class Lifetimes(SinkTest):
         verify()
         self.server.rest("PATCH", f"/connectors/{self.name}-source/config", {"table.include.list": "public.t"})
         self.assertEqual(state(), unverified)
-
-    def test_the_tls_warning_lasts_until_a_mode_is_set(self):
-        # The warning needs no connection, so the port is bound but does not listen.
-        closed = self.enterContext(socket.socket())
-        closed.bind(("127.0.0.1", 0))
-        settings = {"name": self.name, "connection.url": f"mysql://127.0.0.1:{closed.getsockname()[1]}/d?tls=true"}
-        warning = "does not verify the server"
-        validated = self.server.rest("PUT", "/connector-plugins/SqlSink/config/validate", self.config() | settings)
-        self.assertIn(warning, json.dumps(validated))
-        self.create(settings)
-        self.wait("the status warns", lambda: warning in (self.fact("warnings") or ""))
-        self.assertIn("SQL_SINK_URL_AMBIGUOUS", self.highwater("doctor", check=False))
-        self.rest("PATCH", "/config", {"connection.url": settings["connection.url"] + "&ssl-mode=required"})
-        self.wait("the warning ends", lambda: not self.fact("warnings"))

@@ -36,12 +36,12 @@ class Behaviour:
         self.shows("SELECT id, a, b FROM e", "1|b|", "2|new|5")
         self.has_columns("e", "id", "a", "b", "own")
 
-    def test_an_excluded_column_stays(self):
+    def test_an_excluded_column_stays_without_its_values(self):
         self.target("CREATE TABLE e (id int PRIMARY KEY, a text NOT NULL, b text)")
         self.copy_of(PAIR)
         self.highwater("connector", "patch", f"{self.name}-source", "column.exclude.list=public.e.a")
         self.wait("the source has restarted", self.inserts_null)
-        self.shows("SELECT a FROM e WHERE id = 1", "a")
+        self.shows("SELECT a, b FROM e WHERE id = 1", "|b")
 
     def inserts_null(self):
         self.source("INSERT INTO e SELECT max(id) + 1, 'a', 'b' FROM e")

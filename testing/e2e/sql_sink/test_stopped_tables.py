@@ -1,4 +1,4 @@
-"""A row or schema change that the target rejects stops only its table, which catches up when the cause is gone."""
+"""A row or schema change that the target rejects stops only its table, whose changes wait in the trail."""
 
 # suite: part=sql-sink/stopped-table only=Postgres.test_a_check
 # suite: part=sql-sink/stopped-tables full
@@ -27,7 +27,7 @@ class Postgres(SinkTest):
         self.wait(f"a warning has {text!r}", lambda: text in (self.fact("warnings") or ""))
 
     def catches_up(self, *tables):
-        self.wait("no table is incomplete", lambda: self.fact("rows_written") and not self.fact("copies_incomplete"))
+        self.wait("no table is behind", lambda: self.fact("rows_written") and not self.fact("tables_behind"))
         self.has_no_warning()
         for table in tables:
             self.shows(f"SELECT * FROM {table}", *self.source(f"TABLE {table}").splitlines())
@@ -35,20 +35,22 @@ class Postgres(SinkTest):
     def reads(self):
         return self.shell(f"kcat -C -e -q -b {self.server.kafka} -t {self.topic}").count("snapshot_begin")
 
-    def test_a_check_stops_one_table_until_it_is_dropped(self):
-        self.begin("e")
-        self.source("INSERT INTO t VALUES (50, 'same transaction'); INSERT INTO e VALUES (3, 3), (4, 400)")
+    def test_a_check_stops_the_tables_of_one_transaction_until_it_is_dropped(self):
+        self.begin("e", "f")
+        reads = self.reads()
+        self.source("INSERT INTO f VALUES (3, 3); INSERT INTO e VALUES (3, 3), (4, 400)")
         self.warns("small_e")
         self.source("DELETE FROM e WHERE id = 1; UPDATE e SET n = 20 WHERE id = 2")
         self.settle()
-        self.assertIn("same transaction", self.delivered())
-        self.shows("SELECT * FROM e", "1|1", "2|2")
-        self.assertRegex(self.fact("tables_stopped"), r"^(\w+\.)?e$")
+        for table in "ef":
+            self.shows(f"SELECT * FROM {table}", "1|1", "2|2")
+        self.assertEqual(self.fact("tables_stopped"), "public.e, public.f")
 
         self.target("ALTER TABLE e DROP CONSTRAINT small_e")
-        self.catches_up("e")
+        self.catches_up("e", "f")
+        self.assertEqual(self.reads(), reads)
 
-    def test_two_tables_are_not_read_while_their_causes_last(self):
+    def test_a_corrected_row_is_skipped_and_its_table_is_read_again(self):
         self.begin("e", "f")
         reads = self.reads()
         self.assertTrue(reads)
@@ -59,8 +61,8 @@ class Postgres(SinkTest):
 
         self.source("UPDATE e SET n = 3 WHERE id = 3")
         self.shows("SELECT n FROM e", "1", "2", "3")
+        self.wait("the table is read", lambda: self.reads() == reads + 1)
         self.warns("small_f")
-        self.assertEqual(self.reads(), reads + 1)
 
         self.source("DELETE FROM f WHERE id > 1")
         self.catches_up("e", "f")
@@ -83,20 +85,25 @@ class Postgres(SinkTest):
         self.settle()
         self.catches_up("e")
 
-    def test_a_large_transaction_keeps_its_other_rows(self):
-        self.begin("e", settings=ISOLATING | {"batch.size": "10"})
-        rows = "INSERT INTO t SELECT i, 'bulk' FROM generate_series({0}, {0} + 99) i"
+    def test_a_large_transaction_waits_as_a_whole(self):
+        self.begin("e", "f", settings=ISOLATING | {"batch.size": "10"})
+        rows = "INSERT INTO f SELECT i, 1 FROM generate_series({0}, {0} + 99) i"
         self.source(f"{rows.format(100)}; INSERT INTO e VALUES (3, 300); {rows.format(200)}")
-        self.shows("SELECT count(*) FROM t WHERE note = 'bulk'", "200")
         self.warns("small_e")
+        self.settle()
+        self.shows("SELECT count(*) FROM f", "2")
+
+        self.target("ALTER TABLE e DROP CONSTRAINT small_e")
+        self.catches_up("e", "f")
 
     def test_a_stopped_table_follows_its_migrations(self):
         self.begin("e", "f")
-        self.source("INSERT INTO e VALUES (3, 300); INSERT INTO f VALUES (3, 300)")
-        self.warns("small_e")
-        self.warns("small_f")
+        for table in "ef":
+            self.source(f"INSERT INTO {table} VALUES (3, 300)")
+            self.warns(f"small_{table}")
 
-        self.source("DROP TABLE f; TRUNCATE e; ALTER TABLE e RENAME TO g; ALTER TABLE g ADD m int")
+        self.source("DROP TABLE f")
+        self.source("TRUNCATE e; ALTER TABLE e RENAME TO g; ALTER TABLE g ADD m int")
         self.source("INSERT INTO g VALUES (5, 5, 5)")
         self.catches_up("g")
         self.has_tables("t", "g")
@@ -104,25 +111,48 @@ class Postgres(SinkTest):
     def test_a_rejected_rename_of_a_column_stops_one_table(self):
         self.begin("e")
         self.target("ALTER TABLE e ADD m int")
-        self.source("ALTER TABLE e RENAME n TO m; INSERT INTO e VALUES (3, 3); INSERT INTO t VALUES (50, 'continues')")
+        self.source("ALTER TABLE e RENAME n TO m; INSERT INTO e VALUES (3, 3)")
         self.warns("a column of its own")
         self.source("ALTER TABLE e ADD k int DEFAULT 7; DELETE FROM e WHERE id = 1")
         self.settle()
-        self.assertIn("continues", self.delivered())
 
         self.target("ALTER TABLE e DROP CONSTRAINT small_e; ALTER TABLE e DROP m")
         self.catches_up("e")
 
-    def test_many_outdated_rows_need_consent(self):
+    def test_many_waiting_deletes_need_neither_a_read_nor_consent(self):
         self.begin("e")
+        reads = self.reads()
         self.source("INSERT INTO e SELECT i, 1 FROM generate_series(10, 209) i")
         self.source("INSERT INTO e VALUES (3, 300); DELETE FROM e WHERE id >= 10")
         self.warns("small_e")
-        self.target("ALTER TABLE e DROP CONSTRAINT small_e")
-        self.warns("keeps 200 rows")
 
-        self.highwater("snapshot", f"{self.name}-source", "public.e", "--wait")
+        self.target("ALTER TABLE e DROP CONSTRAINT small_e")
         self.catches_up("e")
+        self.assertEqual(self.reads(), reads)
+
+    def test_a_table_without_a_key_gets_each_row_once(self):
+        self.source("CREATE TABLE e (id int, n smallint); ALTER TABLE e REPLICA IDENTITY FULL")
+        self.source("INSERT INTO e VALUES (1, 1)")
+        self.begin()
+        self.target(CHECK.format("e"))
+        for row in "(2, 2)", "(3, 300)", "(2, 2)":
+            self.source(f"INSERT INTO e VALUES {row}")
+        self.warns("small_e")
+
+        self.target("ALTER TABLE e DROP CONSTRAINT small_e")
+        self.catches_up("e")
+
+    def test_a_stopped_table_loses_the_values_of_a_newly_excluded_column(self):
+        self.source("CREATE TABLE e (id int PRIMARY KEY, n smallint, pin text); INSERT INTO e VALUES (1, 1, 'secret')")
+        self.begin()
+        self.target(CHECK.format("e"))
+        self.source("INSERT INTO e VALUES (3, 300, 'secret')")
+        self.warns("small_e")
+
+        self.highwater("connector", "patch", self.name, "column.exclude.list=public.e.pin")
+        self.shows("SELECT * FROM e", "1|1|")
+        self.target("ALTER TABLE e DROP CONSTRAINT small_e")
+        self.shows("SELECT * FROM e", "1|1|", "3|300|")
 
     def test_a_sink_without_the_setting_fails(self):
         self.begin("e", settings=FOLLOW)
@@ -205,7 +235,8 @@ class Pipelines(ShopTest):
         self.export_has_empty_plan()
 
         self.sql("ALTER TABLE orders ADD CONSTRAINT own CHECK (note <> 'bad')", "copy")
-        self.sql("INSERT INTO orders VALUES (2, 'bad'); UPDATE salaries SET amount = 'raised'")
+        self.sql("INSERT INTO orders VALUES (2, 'bad')")
+        self.sql("UPDATE salaries SET amount = 'raised'")
         self.expect("salaries", "1|raised")
         self.says('violates check constraint "own"')
         self.says("state  degraded")
@@ -230,9 +261,10 @@ class Pipelines(ShopTest):
         self.apply("--yes")
         self.highwater("pipeline", "verify", "--recheck=0s")
         self.sql("CREATE VIEW report AS TABLE orders", "copy")
-        self.sql("ALTER TABLE orders DROP note; INSERT INTO orders VALUES (2); UPDATE salaries SET amount = 'raised'")
+        self.sql("ALTER TABLE orders DROP note; INSERT INTO orders VALUES (2)")
+        self.sql("UPDATE salaries SET amount = 'raised'")
         self.expect("salaries", "1|raised")
-        self.says("is read again when this cause is gone")
+        self.says("its changes wait in the trail")
 
         for command in (["verify"], ["repair", "--yes"]):
             result = self.server.run(["pipeline", *command, "shop", "--recheck=0s"])
@@ -260,7 +292,7 @@ class Pipelines(ShopTest):
         self.stop_orders()
         self.write({"copy": self.login("copy") | {"mask": {"orders.note": "masked"}}})
         self.server.run(["pipeline", "apply", str(self.file), "--yes"])
-        self.says("broken")
+        self.says("state  degraded")
 
         self.sql("ALTER TABLE orders DROP CONSTRAINT own", "copy")
         self.highwater("connector", "restart", "shop-copy")
@@ -276,8 +308,8 @@ class Commands(CutoverTest):
         target.run(CHECK.format("e"))
         source.run("INSERT INTO e VALUES (3, 300)")
 
-        self.assertIn("stopped by an error", self.command("replicate", source, target, "--until-caught-up", 1))
-        self.assertIn("stopped by an error", self.command("cutover", source, target, "", 1))
+        self.assertIn("is stopped by", self.command("replicate", source, target, "--until-caught-up", 1))
+        self.assertIn("is stopped by", self.command("cutover", source, target, "", 1))
 
         target.run("ALTER TABLE e DROP CONSTRAINT small_e")
         self.command("cutover", source, target)
@@ -296,7 +328,6 @@ class Commands(CutoverTest):
         def audit():
             return self.server.rest("GET", f"/highwater/v1/connectors/{sink}/overview").get("audit") or {}
 
-        # The stop restarts the task, and the audit pauses until that has run steadily.
         wait_until("the audit skips the table", lambda: "has stopped it" in str(audit()), details=audit)
         self.assertEqual(audit()["different"], 0)
 

@@ -5,6 +5,7 @@
 
 from testing.e2e.verify.engines import Schema
 from testing.e2e.verify.replicate_test import ReplicateTest
+from testing.support.waiting import wait_until
 
 SHOP = """CREATE TABLE users (id int PRIMARY KEY, card varchar(20), pin varchar(20));
     INSERT INTO users VALUES (1, 'CARD-1', 'PIN-1');
@@ -60,7 +61,8 @@ class SecondCommand(ReplicateTest):
         self.assertIn("key column id", self.replicate(self.source, self.target, "--exclude-columns users.id", 1))
         printed = self.catch_up("--exclude-columns card")
         self.assertRegex(printed, rf"excluding \*\.card, for .*{sink}")
-        self.target.run(printed[printed.index("UPDATE ") :].splitlines()[0])
+        self.assertNotIn("UPDATE ", printed)
+        wait_until("the column is cleared", lambda: "CARD" not in self.target.run("SELECT * FROM users"))
         self.assertRegex(self.target.run("SELECT * FROM users"), "^(?!.*CARD).*PIN-1")
         printed = self.catch_up("--set table.exclude.list=public.orders")
         self.assertRegex(printed, f"no longer updating public.orders, for .*{sink}")

@@ -4,18 +4,17 @@ use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 use highwater_connector::{
-    Config, ConfigDef, ConnectorError, ErrorKind, Finding, Problem, Replay, Severity,
-    SinkConnector, SinkTask, TopicPartition, WorkerOptions,
+    Config, ConfigDef, ConnectorError, ErrorKind, Problem, Replay, SinkConnector, SinkTask,
+    TopicPartition, WorkerOptions,
 };
 use highwater_sink_task::selection::Selection;
-use highwater_sink_task::{ApplyTask, Store};
+use highwater_sink_task::{CopySink, CopyTask};
 
-use crate::error::code;
 use crate::shared::settings::{
-    InsertMode, KeyMode, OVERWRITE_CONSENT, Settings, WriteMode, confluent, keys, url_warnings,
+    InsertMode, KeyMode, OVERWRITE_CONSENT, Settings, WriteMode, confluent, keys,
 };
 use crate::shared::target::Target;
-use crate::write::{Handovers, SqlStore};
+use crate::write::SqlStore;
 
 /// The JDBC or SQL sink that a connector acts as. This determines its class name, configuration
 /// keys and defaults.
@@ -30,36 +29,31 @@ enum SinkClass {
 pub struct SqlSinkConnector {
     definition: ConfigDef,
     class: SinkClass,
-    handovers: Handovers,
 }
 
 impl SqlSinkConnector {
     /// Creates the sink with Highwater's class name and defaults, which keep each target table
     /// equal to its source table.
     pub fn new() -> Self {
-        Self::of_class(keys::highwater(), SinkClass::Highwater)
+        Self { definition: keys::highwater(), class: SinkClass::Highwater }
     }
 
     /// Returns the sink with the class name, the keys and the defaults of Debezium's JDBC sink.
     pub fn debezium() -> Self {
-        Self::of_class(keys::debezium(), SinkClass::Debezium)
+        Self { definition: keys::debezium(), class: SinkClass::Debezium }
     }
 
     /// Returns the sink with the class name, the keys and the defaults of Confluent's JDBC sink.
     pub fn confluent() -> Self {
-        Self::of_class(keys::confluent(), SinkClass::Confluent)
-    }
-
-    fn of_class(definition: ConfigDef, class: SinkClass) -> Self {
-        Self { definition, class, handovers: Handovers::default() }
+        Self { definition: keys::confluent(), class: SinkClass::Confluent }
     }
 
     /// Returns the target of one task, without connecting.
     ///
     /// # Errors
     /// If the settings contradict each other.
-    pub fn store(&self, config: &Config) -> Result<impl Store + use<>, ConnectorError> {
-        Ok(SqlStore::new(self.settings(config)?, self.handovers.clone()))
+    pub fn store(&self, config: &Config) -> Result<impl CopySink + use<>, ConnectorError> {
+        Ok(SqlStore::new(self.settings(config)?))
     }
 
     fn checked(&self, config: &Config) -> Result<Settings, Problem> {
@@ -146,23 +140,6 @@ impl SinkConnector for SqlSinkConnector {
         [of_target, of_source, of_consent].into_iter().flatten().collect()
     }
 
-    fn warnings(&self, config: &Config) -> Vec<Finding> {
-        let mut findings = Vec::new();
-        let keys = self.definition.keys().iter().map(|key| key.name);
-        for key in keys.filter(|key| matches!(*key, "connection.url" | "schema.source.url")) {
-            findings.extend(url_warnings(config.text(key)).into_iter().map(|warning| {
-                Finding::new(
-                    Severity::Warning,
-                    code::URL_AMBIGUOUS,
-                    format!("{key}: {warning}"),
-                    "the connection is less protected than other drivers would make it",
-                    format!("state the TLS mode in {key}"),
-                )
-            }));
-        }
-        findings
-    }
-
     fn conflicts(&self, config: &Config, worker: WorkerOptions) -> Vec<Problem> {
         Vec::from_iter(Selection::read(config).ok().and_then(|lists| lists.conflict(worker)))
     }
@@ -190,7 +167,7 @@ impl SinkConnector for SqlSinkConnector {
     }
 
     fn task(&self, config: &Config) -> Result<Box<dyn SinkTask>, ConnectorError> {
-        Ok(Box::new(ApplyTask::new(self.store(config)?)))
+        Ok(Box::new(CopyTask::new(self.store(config)?)))
     }
 }
 
@@ -205,26 +182,6 @@ mod tests {
         }
         for item in ["*", "shop.*", "notes:", "notes:5f0c", ":5f0c1e7a", "a:5f0c1e7a b:5f0c1e7a"] {
             assert!(consent_problem(item).is_some(), "{item}");
-        }
-    }
-
-    #[test]
-    fn tls_true_warns_unless_the_url_decides_about_verification() {
-        for sink in
-            [SqlSinkConnector::new(), SqlSinkConnector::debezium(), SqlSinkConnector::confluent()]
-        {
-            for (query, count) in [
-                ("tls=true", 1),
-                ("tls=true&ssl-mode=preferred", 1),
-                ("tls=true&ssl-mode=REQUIRED", 0),
-                ("tls=true&ssl-mode=verify_identity", 0),
-                ("tls=true&ssl-ca=/ca.pem", 0),
-                ("tls=skip-verify", 0),
-            ] {
-                let given = [("connection.url".to_owned(), format!("mysql://h/d?{query}"))].into();
-                let config = sink.config().parse(&given, &[]).unwrap();
-                assert_eq!(sink.warnings(&config).len(), count, "{query}");
-            }
         }
     }
 }

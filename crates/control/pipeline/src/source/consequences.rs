@@ -110,7 +110,8 @@ fn changes(before: &Value, after: &Value, tables_key: &str) -> Vec<String> {
     lines
 }
 
-/// Returns the statements that clear the `excluded` columns in a sink's target, if it is a database.
+/// Returns the statements that delete the `excluded` fields from a database's copy of ServiceNow's journal.
+/// The sink itself clears the columns.
 fn clearing_statements(
     target: &SinkTarget,
     source: &str,
@@ -126,55 +127,47 @@ fn clearing_statements(
     let feeds = target.feeds.iter().filter(|feed| feed.source.as_deref() == Some(source));
     let copies: Vec<_> = feeds.flat_map(|feed| &feed.tables).collect();
     let journal = copies.iter().find(|copy| copy.table == JournalField::TABLE);
-    let journal = journal.and_then(|copy| copy.target.as_deref());
+    let Some(journal) = journal.and_then(|copy| copy.target.as_deref()) else {
+        return BTreeSet::new();
+    };
 
     let statements = copies.iter().filter_map(|copy| {
         let table = tables.iter().find(|table| table.table == copy.table)?;
-        Some(table_clearing_statements(engine, table, copy.target.as_deref()?, journal, excluded))
+        journal_deletion(engine, table, copy.target.as_deref()?, journal, excluded)
     });
-    statements.flatten().collect()
+    statements.collect()
 }
 
-/// Returns the statements for one table's `copy`, and for the copy of ServiceNow's `journal`.
-fn table_clearing_statements(
+/// Returns the statement for the entries in `journal` that belong to the rows of one table's `copy`.
+fn journal_deletion(
     engine: Engine,
     table: &DescribedTable,
     copy: &str,
-    journal: Option<&str>,
+    journal: &str,
     excluded: &Patterns,
-) -> Vec<String> {
+) -> Option<String> {
     // The patterns have only the last two parts of a table's name.
     let parts = name_parts(&table.table);
     let short_name = parts[parts.len().saturating_sub(2)..].join(".");
     let columns = Vec::from_iter(table.column_names.iter().filter(|column| {
         !table.key.contains(column) && excluded.matches(&format!("{short_name}.{column}"))
     }));
-    if columns.is_empty() {
-        return Vec::new();
+    if columns.is_empty() || table.table == JournalField::TABLE {
+        return None;
     }
 
     let quoted = |name: &str| {
         Vec::from_iter(name_parts(name).iter().map(|part| engine.quoted(part))).join(".")
     };
-    let copy = quoted(copy);
-    let assignments: Vec<_> =
-        columns.iter().map(|it| format!("{} = NULL", engine.quoted(it))).collect();
-    let mut statements = vec![format!("UPDATE {copy} SET {};", assignments.join(", "))];
-
-    if let (Some(journal), Some(class)) = (journal, parts.last())
-        && table.table != JournalField::TABLE
-    {
-        // The instance may store an incident's entry under `task`, so the name is not enough.
-        let fields: Vec<_> = columns.iter().map(|it| engine.literal(it)).collect();
-        statements.push(format!(
-            "DELETE FROM {} WHERE element IN ({}) AND (name = {} OR element_id IN (SELECT sys_id \
-             FROM {copy}));",
-            quoted(journal),
-            fields.join(", "),
-            engine.literal(class)
-        ));
-    }
-    statements
+    // The instance may store an incident's entry under `task`, so the name is not enough.
+    let fields: Vec<_> = columns.iter().map(|it| engine.literal(it)).collect();
+    Some(format!(
+        "DELETE FROM {} WHERE element IN ({}) AND (name = {} OR element_id IN (SELECT sys_id FROM {}));",
+        quoted(journal),
+        fields.join(", "),
+        engine.literal(parts.last()?),
+        quoted(copy)
+    ))
 }
 
 /// Reports the consequences of replacing the `stored` configuration of a source with `config`.
@@ -198,7 +191,7 @@ pub(super) async fn report(
         if !hidden.is_empty() {
             operator.warn(&format!(
                 "excluding {}, for {all}. Values that were captured before this exclusion stay in the \
-                 trail and in those destinations",
+                 trail, and copies of tables clear them",
                 names(&hidden)
             ));
             let sinks = readers.iter().flatten().filter(|reader| reader.kind == StepKind::Sink);
@@ -210,7 +203,7 @@ pub(super) async fn report(
     report_kept_exclusions(api, plan, stored, config);
 }
 
-/// Prints the SQL that clears newly `hidden` columns in the targets of `sinks`.
+/// Prints the SQL that deletes the journal entries of newly `hidden` fields in the targets of `sinks`.
 pub(crate) async fn offer_clearing(
     api: &dyn Server,
     source: &str,

@@ -31,11 +31,10 @@ use serde_json::{Map, Value};
 
 use super::cutover::{SqlCutover, extension_rows, unlogged_names};
 use super::plan::copies::TargetCopies;
-use super::plan::default_privileges::warn_of_default_readers;
 use super::plan::evolution::{self, EvolutionChoice};
 use super::plan::overwrite::{self, OverwriteGuard, refuse_resumption};
 use super::plan::schema::{self, SchemaCopySteps};
-use super::plan::{changed_settings, columns, obstacles, target_checks, unlisted};
+use super::plan::{changed_settings, columns, obstacles, review, target_checks, unlisted};
 use super::stored::config::{
     LEVEL, SINK_PASSWORD, SINK_URL, TABLE_FORMATS, sink_address, sink_settings, table_format,
 };
@@ -43,7 +42,7 @@ use super::verify::access;
 use super::verify::verifier::UrlVerifier;
 use crate::checks::privileges;
 use crate::definitions::Copier;
-use crate::shared::settings::ADOPTION;
+use crate::shared::settings::{ADOPTION, REVIEW_RESULT};
 use crate::shared::target::Offer;
 
 const KEEPS_CASE: &str = "quote.identifiers";
@@ -78,6 +77,8 @@ pub(crate) struct SqlTarget {
     offers: Vec<(highwater_verify::TableName, Offer)>,
     /// The stored sink's configuration, including the settings that a file has removed.
     previous: Option<Value>,
+    /// The next value of [`REVIEW_RESULT`].
+    reviewed: Option<String>,
 }
 
 impl SqlTarget {
@@ -98,6 +99,7 @@ impl SqlTarget {
             guard: None,
             offers: Vec::new(),
             previous: None,
+            reviewed: None,
         }
     }
 
@@ -106,6 +108,24 @@ impl SqlTarget {
             return SchemaCopySteps::of_connector(reader, &self.endpoint, configs, &self.narrowing);
         }
         SchemaCopySteps::of([draft.source.as_ref()?, &self.endpoint], configs, &self.narrowing)
+    }
+
+    /// Decides which constants the definitions of a copy with a mask or a `where` may have.
+    async fn review_definitions(
+        &mut self,
+        api: &dyn Server,
+        draft: &Draft,
+    ) -> Result<(), CommandError> {
+        let sink = self.config(draft)?;
+        let shape = schema::shape_of(&sink);
+        if shape.has_masks() || shape.has_filters() {
+            self.narrowing = Narrowing::load(api, &draft.name, &sink).await?;
+            if let Some(schema) = self.schema_of(draft, [&draft.source_config, &sink]) {
+                let stored = draft.stored_sink.as_ref().unwrap_or(&Value::Null);
+                self.reviewed = review::run(api.operator(), &schema, stored, &sink).await;
+            }
+        }
+        Ok(())
     }
 
     /// Prepares the steps that create the target's schema.
@@ -332,6 +352,7 @@ impl SqlTarget {
             config.extend(self.lower_case_settings(draft)?);
         }
 
+        config.extend(self.reviewed.clone().map(|it| (REVIEW_RESULT.to_owned(), it.into())));
         config.extend(draft.options.sink_settings.clone());
 
         let mut config = Value::from(config);
@@ -580,11 +601,6 @@ impl Target for SqlTarget {
         let checked = match &mut source {
             Some(source) => {
                 let tables = draft.tables.as_deref().unwrap_or_default();
-                let names = target.target_names(source, setup.format).await?;
-                let names = narrowing.rename(names.folded(setup.folds_names));
-                let databases = [&mut *source, &mut target];
-                Box::pin(warn_of_default_readers(api.operator(), databases, tables, &names))
-                    .await?;
                 target_checks::check_target(source, &mut target, tables, &setup, &mut guard).await?
             }
             None => unlisted::check_target(&mut target, &setup, &selection, &mut guard).await?,
@@ -613,7 +629,7 @@ impl Target for SqlTarget {
                 safe(obstacles::listed(&checked.earlier_copy.orphans))
             ));
         }
-        Ok(())
+        Box::pin(self.review_definitions(api, draft)).await
     }
 
     fn sink_config(&self, _operator: &dyn Operator, draft: &Draft) -> Result<Value, CommandError> {

@@ -20,7 +20,7 @@ use crate::shared::sql::bookkeeping::{
     RowContents, RowGroup, RowKey, SingleRow, StoredRow, TABLES, joined_mappings, split_into_parts,
 };
 use crate::shared::sql::{MAX_KEYS, Marker, literal};
-use crate::shared::target::Target;
+use crate::shared::target::{HAS_SNAPSHOT, Target};
 
 /// The pipeline-wide state of schema copying, which is stored in the target's `highwater_tables`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -432,9 +432,6 @@ impl CreationStore<'_> {
     /// Returns true if the sink is in the middle of a table's snapshot.
     pub(super) async fn has_running_snapshot(&mut self) -> Result<bool> {
         let states = RowGroup::States.condition();
-        Ok(!self
-            .notes(&format!("{states} AND source_name LIKE '%\"snapshot\":\"%'"))
-            .await?
-            .is_empty())
+        Ok(!self.notes(&format!("{states} AND {HAS_SNAPSHOT}")).await?.is_empty())
     }
 }

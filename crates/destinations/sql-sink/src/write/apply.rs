@@ -9,7 +9,7 @@ use super::conversion::convert_batch;
 use super::grouping::{PendingGroups, is_movable};
 use super::lookahead::read_states;
 use super::migration::{BindMode, SchemaEditor, bind, needs_wider_type};
-use super::missed::{note_unordered, note_unread};
+use super::missed::{note_lost_records, note_unordered, note_unread};
 use super::rejection::BadRecords;
 use super::removal::{clear_where, may_truncate};
 use super::rows::{ChangeOrder, RowWriter};
@@ -21,8 +21,8 @@ use super::stops::RejectedRecord;
 use super::tables::TargetTables;
 use super::waiting::{ReleasedRows, RowRetry};
 use super::{Entry, EntryFailure, is_cleanup, is_repair, untolerated};
-use crate::error::{Cause, Result, SinkError, code};
-use crate::shared::record::{Action, Change};
+use crate::error::{Cause, Result, SinkError, bad_record, code};
+use crate::shared::record::{Action, Change, Shape};
 use crate::shared::target::{Checkpoint, Target};
 use crate::shared::types::Engine;
 
@@ -35,12 +35,14 @@ pub(super) struct Applier {
     pub(super) bad_records: BadRecords,
     /// Whether the task's partitions and its target allow a table to stop alone.
     pub(super) may_stop_tables: bool,
+    /// Whether the target was cut over, and takes only its last changes.
+    pub(super) is_cut_over: bool,
     /// The record that has ended the writer, if its table could stop alone.
     pub(super) rejected: Option<RejectedRecord>,
     /// The additional sessions of the last direct copy.
     pub(super) spare_sessions: SpareConnections<Target>,
     /// Whether the last transaction that began has committed.
-    is_committed: bool,
+    pub(super) is_committed: bool,
 }
 
 impl Applier {
@@ -52,6 +54,7 @@ impl Applier {
             rows: RowWriter::default(),
             bad_records: BadRecords::default(),
             may_stop_tables: false,
+            is_cut_over: false,
             rejected: None,
             spare_sessions: SpareConnections::default(),
             is_committed: true,
@@ -79,6 +82,44 @@ impl Applier {
         tables.forget_altered(shape);
 
         editor.end(session, is_open).await
+    }
+
+    /// Reads the target again after a schema change to `shape` that has failed or was rolled back.
+    pub(super) async fn forget_evolution(&mut self, shape: &Shape) -> Result<()> {
+        let Self { session, tables, rows, .. } = self;
+        tables.forget_all();
+        if let Some(identity) = &shape.identity {
+            tables.mappings.read(session, &identity.table_id).await?;
+        }
+        if let Some(waiting) = &mut rows.waiting {
+            waiting.is_outdated = true;
+        }
+        Ok(())
+    }
+
+    /// Handles the failure of [`Self::evolve`]. Succeeds if the record is skipped, because a later
+    /// read of its table replaces it.
+    pub(super) async fn skip_schema_change(
+        &mut self,
+        entry: &mut Entry,
+        error: SinkError,
+        is_open: bool,
+    ) -> Result<()> {
+        let rejected = RejectedRecord::of(entry, &error);
+        let replaced = rejected.as_ref().and_then(|it| it.replaced_table(&self.session.rebuilds));
+        let Some((table, change)) = replaced.zip(entry.change.take()) else {
+            self.rejected = rejected;
+            return Err(untolerated(error));
+        };
+
+        if is_open {
+            // The steps that have succeeded stay, as they would after a crash in MySQL.
+            self.editor.end(&mut self.session, is_open).await?;
+        } else {
+            self.session.target.execute("ROLLBACK").await?;
+        }
+        self.forget_evolution(&change.shape).await?;
+        note_lost_records(&mut self.session, &mut self.tables, &table).await
     }
 
     pub(super) async fn begin(&mut self) -> Result<()> {
@@ -266,6 +307,14 @@ impl Applier {
 
     /// Handles the error of a group that cannot be split. Succeeds if its record is skipped.
     async fn skip_or_fail(&mut self, entry: &Entry, mut error: SinkError) -> Result<()> {
+        // The source may have corrected a value that is too wide, like any other.
+        if matches!(error.cause, Cause::PostponedType { .. })
+            && let Some(rejected) = RejectedRecord::of(entry, &error)
+            && rejected.replaced_table(&self.session.rebuilds).is_some()
+        {
+            error = bad_record(error.what.clone());
+        }
+
         if error.code == code::RECORD {
             return self
                 .bad_records

@@ -11,10 +11,12 @@
 //! | `WaitingRows` | `waiting` | the rows that violate a unique index for now |
 //! | `BadRecords` | `rejection` | the definitions to remove after a rejected record |
 //! | `HeldDrops` | `adopted` | the drops that had consent and failed |
-//! | `CatchUp` | `stops` | the tables that an error has stopped, and their rejected records |
+//! | `ExcludedColumns` | `exclusions` | the time of the next search for newly excluded columns |
+//! | `RowSecurityGuard` | `row_security` | the roles that may read new tables by default |
 //!
 //! `cascade` replays unlogged foreign key actions, and `snapshots` applies a snapshot's marks.
 //! `removal` guards the rows that no source change deletes, and `claims` those that are not the sink's.
+//! `stops` lets the table of a rejected record wait while the others continue.
 //!
 //! Any failure stops the writer. The next writer starts from the checkpoints.
 
@@ -24,7 +26,7 @@ mod cascade;
 mod claims;
 mod conversion;
 mod direct;
-mod encryption;
+mod exclusions;
 mod grouping;
 mod key_change;
 mod lookahead;
@@ -33,6 +35,7 @@ mod missed;
 mod reader;
 mod rejection;
 mod removal;
+mod row_security;
 mod rows;
 mod session;
 mod small_tables;
@@ -50,7 +53,6 @@ use std::sync::Arc;
 
 use highwater_cdc::decode::TABLE_HEADER;
 use highwater_cdc::repair;
-pub(crate) use stops::Handovers;
 pub(crate) use store::SqlStore;
 
 use crate::error::{SinkError, code};

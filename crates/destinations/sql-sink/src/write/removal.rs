@@ -58,7 +58,7 @@ pub(super) async fn check_emptying(
 
     let state = session.target.copy_state(&binding.shape.copy_name().table).await?;
     let mut removal = measure_removal(session, &binding, None, "TRUE").await?;
-    removal.has_known_extra_rows = state.kept.is_some();
+    removal.has_known_extra_rows = state.has_kept_rows();
 
     let read = ReplacingRead::after_migration(trail, &source_table(source).to_string());
     let Some(kept) = review(&*session.context, &read, &removal).await? else { return Ok(()) };

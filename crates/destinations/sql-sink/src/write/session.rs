@@ -10,7 +10,7 @@ use crate::error::{Result, SinkError};
 use crate::shared::record::{Shape, TableName};
 use crate::shared::settings::Settings;
 use crate::shared::sql::{Binding, SnapshotKeys, Statement, Table};
-use crate::shared::target::{CopyEvent, Target};
+use crate::shared::target::{StateChange, Target};
 use crate::shared::types::Engine;
 
 const SAVE: &str = "SAVEPOINT attempt";
@@ -66,7 +66,7 @@ impl WriteSession {
     pub(super) async fn register(&mut self, shape: &Shape) -> Result<()> {
         let name = &shape.table;
         let Some(source) = &shape.source else {
-            return self.target.note(shape, CopyEvent::Written).await;
+            return self.target.note(shape, StateChange::Written).await;
         };
 
         if self.settings.deletes_rows() {
@@ -81,7 +81,7 @@ impl WriteSession {
             return self.target.remember(name, source).await;
         }
 
-        self.target.note(shape, CopyEvent::Written).await
+        self.target.note(shape, StateChange::Written).await
     }
 
     /// Suspends foreign keys if the settings and the user's privileges allow that.

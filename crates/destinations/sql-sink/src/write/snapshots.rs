@@ -4,14 +4,20 @@
 //! A snapshot replaces a table's rows. In a table with a key, the rows that it did not deliver are
 //! deleted (swept) at its end. A table without a key is emptied at its beginning.
 
+use bytes::Bytes;
+use highwater_cdc::ReadReason;
+use highwater_cdc::decode::ChangeEvent;
+use highwater_cdc::schema::CHANGES_REPLACED;
+use highwater_connector::LogRecord;
+use highwater_sink_task::copy::CopyEvent;
 use highwater_sink_task::{ReplacingRead, review};
+use jiff::Timestamp;
 
 use super::grouping::keyless_read;
 use super::migration::has_defaults;
 use super::removal::{clear_where, measure_removal, report_kept};
 use super::rows::RowWriter;
 use super::session::WriteSession;
-use super::stops::catch_up_read;
 use super::tables::TargetTables;
 use super::waiting::has_second_unique_index;
 use super::{Entry, untolerated};
@@ -19,7 +25,7 @@ use crate::error::Result;
 use crate::shared::record::{Action, Change, Shape, source_table};
 use crate::shared::settings::{Settings, WriteMode};
 use crate::shared::sql::{Binding, SnapshotKeys};
-use crate::shared::target::{Cleanup, CopyEvent, CopyState};
+use crate::shared::target::{Cleanup, SKIPPED, StateChange, TableState};
 
 /// Applies a control record.
 pub(super) async fn apply_mark(
@@ -30,27 +36,29 @@ pub(super) async fn apply_mark(
 ) -> Result<()> {
     let Some(Change { shape, action, .. }) = &entry.change else { return Ok(()) };
 
-    let mut earlier = CopyState::default();
+    let mut earlier = TableState::default();
     let event = match action {
         Action::SnapshotBegin => {
             let has_table = entry.binding.is_some() || tables.cache.has(&shape.table);
-            CopyEvent::SnapshotBegin { has_table }
+            StateChange::SnapshotBegin { has_table }
         }
         Action::SnapshotEnd => {
             // The event clears parts of the state, so it is read first.
             earlier = session.target.copy_state(&shape.copy_name().table).await?;
-            CopyEvent::SnapshotEnd
+            StateChange::SnapshotEnd
+        }
+        // The remaining control records are gaps.
+        _ if announces_snapshot(&entry.record) => {
+            StateChange::ChangesReplaced { now_s: Timestamp::now().as_second() }
         }
         _ => {
-            // This is a gap record.
             if has_defaults(session, &tables.mappings, entry, shape).await? {
                 return Ok(());
             }
 
             rows.counts.gaps += 1;
             tracing::warn!(table = %shape.table, offset = entry.record.offset, "the source skipped a change, so the copy may differ");
-            session.target.note(shape, CopyEvent::MissedChange).await?;
-            CopyEvent::Skipped
+            SKIPPED.into()
         }
     };
     session.target.note(shape, event).await?;
@@ -90,15 +98,36 @@ pub(super) fn tracked_keys(settings: &Settings, binding: &Binding) -> Option<Sna
     SnapshotKeys::of(settings.engine(), &settings.connector, binding)
 }
 
-fn replacing_read(mark: &Entry, state: &CopyState) -> ReplacingRead {
-    match &state.stop {
-        Some(stop) if stop.has_consent => ReplacingRead::of_mark(&mark.record).with_consent(),
-        // A table that has just been claimed has no rows that must stay.
-        Some(stop) if stop.claim.as_ref().is_none_or(|claim| claim.is_rename) => {
-            catch_up_read(&mark.record)
-        }
-        _ => ReplacingRead::of_mark(&mark.record),
+/// Returns true for a gap whose changes the source replaces with a snapshot.
+fn announces_snapshot(LogRecord { offset, value, headers, .. }: &LogRecord) -> bool {
+    let gap = ChangeEvent::decode(*offset, None, value.as_deref(), headers);
+    gap.is_ok_and(|gap| gap.envelope.code.as_deref() == Some(CHANGES_REPLACED))
+}
+
+/// Describes the read of a mark, which decides how many rows it may remove without consent.
+fn replacing_read(mark: &Entry, state: &TableState) -> ReplacingRead {
+    // A table that has just been claimed has no rows that must stay.
+    let has_missed_marks =
+        state.stop.as_ref().map_or(state.has_lost_records, |stop| stop.claim.is_rename);
+
+    if state.stop.as_ref().is_some_and(|stop| stop.has_consent) {
+        ReplacingRead::of_mark(&mark.record).with_consent()
+    } else if has_missed_marks {
+        ReplacingRead::of_mark(&as_read_after_gap(&mark.record))
+    } else {
+        ReplacingRead::of_mark(&mark.record)
     }
+}
+
+/// Returns the mark for a sink that has missed earlier ones, and so cannot know whether the source's
+/// history has changed.
+fn as_read_after_gap(mark: &LogRecord) -> LogRecord {
+    let mut mark = mark.clone();
+    if ReadReason::of_mark(&mark.headers) == ReadReason::Change {
+        // The first header of this name counts. A read that an operator requested keeps its reason.
+        mark.headers.insert(0, ("hw.read".to_owned(), Bytes::from_static(b"gap")));
+    }
+    mark
 }
 
 /// A control record whose target table exists.
@@ -117,7 +146,7 @@ impl SnapshotMark<'_> {
 
         // The snapshot delivers the waiting rows again, but only if it is completed.
         if self.rows.discard_waiting(binding) {
-            self.session.target.note(shape, CopyEvent::MissedChange).await?;
+            self.session.target.note(shape, CopyEvent::RowNotFound).await?;
         }
 
         let keys = tracked_keys(&self.session.settings, binding);
@@ -136,7 +165,7 @@ impl SnapshotMark<'_> {
 
     /// Deletes the rows that the snapshot did not deliver, unless they must stay. `state` is the
     /// table's state before the mark.
-    async fn sweep(&mut self, keys: &SnapshotKeys, state: &CopyState) -> Result<()> {
+    async fn sweep(&mut self, keys: &SnapshotKeys, state: &TableState) -> Result<()> {
         let binding = self.binding;
         if !self.session.finds_row(&keys.any()).await? {
             return Ok(());
@@ -146,7 +175,7 @@ impl SnapshotMark<'_> {
         let session = &mut *self.session;
         let mut removal =
             measure_removal(session, binding, scope.as_deref(), &keys.is_unseen()).await?;
-        removal.has_known_extra_rows = state.kept.is_some();
+        removal.has_known_extra_rows = state.has_kept_rows();
 
         let read = replacing_read(self.entry, state);
         if let Some(kept) = review(&*session.context, &read, &removal).await? {
@@ -171,7 +200,7 @@ impl SnapshotMark<'_> {
         let session = &mut *self.session;
         let mut removal = measure_removal(session, binding, scope.as_deref(), "TRUE").await?;
         let state = session.target.copy_state(&name.table).await?;
-        removal.has_known_extra_rows = state.kept.is_some();
+        removal.has_known_extra_rows = state.has_kept_rows();
 
         let read = replacing_read(self.entry, &state);
         if let Some(kept) = review(&*session.context, &read, &removal).await? {
@@ -219,5 +248,23 @@ impl SnapshotMark<'_> {
 
     async fn scope(&mut self) -> Result<Option<String>> {
         self.tables.mappings.scope(self.session, self.binding).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::write::test_support::partition;
+
+    #[test]
+    fn only_an_operators_read_has_consent_to_remove_many_rows() {
+        for (stated, expected) in
+            [("change", ReadReason::Gap), ("requested", ReadReason::Requested)]
+        {
+            let mut mark = Entry::boundary(partition(), 1).record;
+            mark.headers.push(("hw.read".to_owned(), Bytes::from_static(stated.as_bytes())));
+
+            assert_eq!(ReadReason::of_mark(&as_read_after_gap(&mark).headers), expected);
+        }
     }
 }

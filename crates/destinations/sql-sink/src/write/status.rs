@@ -14,7 +14,7 @@ use tokio::sync::watch;
 
 use crate::error::code;
 use crate::shared::evolve::Widening;
-use crate::shared::target::{Defect, Defects, LockWait, TableStop, deregistration, dismissal};
+use crate::shared::target::{ClaimStop, Defects, LockWait, deregistration, dismissal};
 use crate::shared::types::Conversions;
 
 /// Counters for the connector's status, such as the rows written and the changes that the source
@@ -65,7 +65,7 @@ pub(super) struct WaitingSummary {
 pub(super) struct WriterStatus {
     pub(super) counts: Counts,
     pub(super) defects: Defects,
-    /// The cause that still stops each table, with its remedy, by the table's id.
+    /// The cause that still keeps each table from its claim, with its remedy, by the table's id.
     pub(super) stop_causes: BTreeMap<String, Advice>,
     /// Updated at each commit.
     pub(super) waiting_rows: Option<WaitingSummary>,
@@ -76,10 +76,10 @@ pub(super) struct WriterStatus {
     pub(super) schema_warning: Option<Advice>,
     /// The warnings about drops that wait for consent.
     pub(super) held_drops: Vec<Advice>,
+    /// The warnings about excluded columns that the sink could not clear.
+    pub(super) uncleared_columns: Vec<Advice>,
     /// The wider types that wait for a view to go. No value is affected, so they cause no warning.
     pub(super) postponed_types: Vec<Widening>,
-    /// The warnings about connections that are unencrypted after a failed handshake.
-    pub(super) tls_warnings: Vec<Advice>,
     /// The statement that closes each object which a web role may use, by the object's name.
     pub(super) exposed_objects: BTreeMap<String, String>,
 }
@@ -137,26 +137,23 @@ impl WriterStatus {
     }
 
     fn kept_rows(&self) -> impl Iterator<Item = (&str, &KeptRows)> {
-        self.defects.iter().filter_map(|(table, state)| Some((&**table, state.kept.as_ref()?)))
+        self.defects.iter().filter_map(|(table, state)| Some((&**table, state.copy.kept_rows()?)))
     }
 
-    fn stops(&self) -> impl Iterator<Item = (&str, &TableStop)> {
+    fn stops(&self) -> impl Iterator<Item = (&str, &ClaimStop)> {
         self.defects.iter().filter_map(|(table, state)| Some((&**table, state.stop.as_ref()?)))
     }
 
-    fn stop_warning(&self, table: &str, stop: &TableStop) -> Advice {
+    fn stop_warning(&self, table: &str, stop: &ClaimStop) -> Advice {
         match self.stop_causes.get(&stop.table_id) {
             _ if stop.is_resumed => advice!(
-                "table {table} was stopped by an error, and is being read again; no action is needed"
+                "table {table} was stopped because its name was taken, and is being read again; no action is needed"
             ),
             Some(cause) => advice!(
                 "table {table} is stopped while the others continue, and is read again when this cause is gone: {cause}"
             ),
-            None if stop.claim.is_some() => advice!(
-                "table {table} was stopped because its name was taken, and is read again; no action is needed"
-            ),
             None => advice!(
-                "table {table} was stopped by an error, and is read again within an hour; highwater snapshot reads it at once, which also shows whether the cause remains"
+                "table {table} was stopped because its name was taken, and is read again; no action is needed"
             ),
         }
     }
@@ -202,11 +199,11 @@ impl WriterStatus {
         let of_schema =
             self.schema_warning.clone().map(|it| CodedWarning::general(code::TABLE, it));
         all.extend(self.warning().or(of_schema));
+        for text in &self.uncleared_columns {
+            all.push(CodedWarning::general(code::TABLE, text.clone()));
+        }
         for text in &self.held_drops {
             all.push(CodedWarning::general(DROP_HELD, text.clone()));
-        }
-        for text in &self.tls_warnings {
-            all.push(CodedWarning::general(warning_code::NOT_ENCRYPTED, text.clone()));
         }
         all
     }
@@ -223,25 +220,27 @@ impl WriterStatus {
         }
 
         // The remedy below would remove kept rows without showing them, and a stop has its own.
-        let others = self.defects.iter().filter(|(_, it)| it.kept.is_none() && it.stop.is_none());
+        let others = self.defects.iter().filter(|(_, it)| !it.has_kept_rows() && it.stop.is_none());
         let now_s = Timestamp::now().as_second();
         let (repeated, others): (Vec<_>, Vec<_>) =
             others.partition(|(_, state)| state.is_being_repeated(now_s));
         if others.is_empty() {
             let (table, _) = repeated.first()?;
             let text = format!(
-                "the first copy of table {table} was interrupted; the source repeats it, so no action is needed"
+                "the copy of table {table} was interrupted; the source repeats it, so no action is needed"
             );
             return Some(CodedWarning::new(warning_code::COPY_INCOMPLETE, [table], text));
         }
 
         // `max_by_key` returns the last of equal items, so the reversal selects the first table by name.
-        let (table, state) = others.into_iter().rev().max_by_key(|(_, state)| state.defect)?;
-        let cause = match state.defect? {
-            Defect::KeptRows => return None,
-            Defect::Dropped => "was dropped in the target, and has only the later changes",
-            Defect::Unfilled => "may have wrong or missing values since a schema change",
-            Defect::MissedChanges => "has changes that could not be applied completely",
+        let (table, state) =
+            others.into_iter().rev().max_by_key(|(_, it)| (it.is_dropped, it.is_unfilled))?;
+        let cause = if state.is_dropped {
+            "was dropped in the target, and has only the later changes"
+        } else if state.is_unfilled {
+            "may have wrong or missing values since a schema change"
+        } else {
+            "has changes that could not be applied completely"
         };
 
         let others = match self.defects.len() - 1 {
@@ -296,7 +295,7 @@ impl WriterStatus {
             facts.push(("stop_causes", self.stops_by_source()));
         }
 
-        let dropped = self.defects.iter().filter(|(_, it)| it.defect == Some(Defect::Dropped));
+        let dropped = self.defects.iter().filter(|(_, it)| it.is_dropped);
         let recreated: Vec<_> = dropped.map(|(table, _)| table.as_str()).collect();
         if !recreated.is_empty() {
             facts.push(("tables_recreated", recreated.join(", ")));
@@ -319,14 +318,18 @@ impl WriterStatus {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::shared::target::TableState;
+
+    const MISSED: &str = r#"{"copy":{"defect":"skipped_change"}}"#;
 
     #[test]
     fn the_warning_names_the_worst_defect_and_the_facts_name_all() {
         let mut status = WriterStatus::default();
         assert!(status.facts().is_empty());
 
-        for (table, defect) in [("a", Defect::MissedChanges), ("b", Defect::Dropped)] {
-            status.defects.entry(table.to_owned()).or_default().defect = Some(defect);
+        let dropped = r#"{"copy":{"defect":"replaced"},"is_dropped":true}"#;
+        for (table, stored) in [("a", MISSED), ("b", dropped)] {
+            status.defects.insert(table.to_owned(), TableState::parse(stored));
         }
 
         let facts = status.facts();
@@ -337,9 +340,10 @@ mod tests {
 
     #[test]
     fn a_stop_is_published_under_its_source_name_without_row_data() {
-        let stored = r#"{"source":"db.s.a","defect":"missed_changes","stop":{"table_id":"1"}}"#;
+        let stored = r#"{"source":"db.s.a","copy":{"defect":"skipped_change"},
+            "stop":{"table_id":"1","claim":{"table":{"table":"copy"},"is_rename":false}}}"#;
         let mut status = WriterStatus::default();
-        status.defects.insert("copy".to_owned(), serde_json::from_str(stored).unwrap());
+        status.defects.insert("copy".to_owned(), TableState::parse(stored));
         let cause = format!("{} is too long", highwater_connector::text::row_data("secret"));
         status.stop_causes.insert("1".to_owned(), cause.into());
 
@@ -350,12 +354,12 @@ mod tests {
 
     #[test]
     fn a_repeated_first_copy_advises_no_repair_and_hides_no_other_defect() {
-        let stored = r#"{"defect":"missed_changes","repetition":"running"}"#;
+        let stored = r#"{"copy":{"defect":"replaced"},"repetition":"running"}"#;
         let mut status = WriterStatus::default();
-        status.defects.insert("a".to_owned(), serde_json::from_str(stored).unwrap());
+        status.defects.insert("a".to_owned(), TableState::parse(stored));
         assert!(status.warning().unwrap().text.ends_with("no action is needed"));
 
-        status.defects.entry("b".to_owned()).or_default().defect = Some(Defect::MissedChanges);
+        status.defects.insert("b".to_owned(), TableState::parse(MISSED));
         assert!(status.warning().unwrap().text.starts_with("table b has changes"));
     }
 }

@@ -6,14 +6,13 @@ use async_trait::async_trait;
 use highwater_cdc::apply::Applied;
 use highwater_connector::{ConnectorError, SinkContext, TopicPartition};
 use highwater_sink_task::selection::Selection;
-use highwater_sink_task::{Claim, CommitPolicy, ErrorCodes, Reporter, Store, rebuilds_of};
+use highwater_sink_task::{Claim, CommitPolicy, CopySink, ErrorCodes, Reporter, rebuilds_of};
 use tokio::sync::watch;
 
 use super::apply::Applier;
 use super::reader::SqlReader;
 use super::session::WriteSession;
 use super::status::WriterStatus;
-use super::stops::{CatchUp, Handovers};
 use super::writer::Writer;
 use crate::definitions::FollowedTrail;
 use crate::error::ERRORS;
@@ -50,24 +49,18 @@ pub(crate) struct SqlStore {
     target: Option<Target>,
     /// Each writer continues the counters of the previous one.
     status: watch::Sender<WriterStatus>,
-    handovers: Handovers,
 }
 
 impl SqlStore {
-    pub(crate) fn new(settings: Settings, handovers: Handovers) -> Self {
-        Self {
-            settings: Arc::new(settings),
-            target: None,
-            status: watch::Sender::default(),
-            handovers,
-        }
+    pub(crate) fn new(settings: Settings) -> Self {
+        Self { settings: Arc::new(settings), target: None, status: watch::Sender::default() }
     }
 }
 
 #[async_trait]
-impl Store for SqlStore {
+impl CopySink for SqlStore {
     type Reader = SqlReader;
-    type Destination = Writer;
+    type Store = Writer;
 
     const ERRORS: ErrorCodes = ERRORS;
     const KEEPS_STATUS: bool = true;
@@ -139,7 +132,6 @@ impl Store for SqlStore {
             checkpoint.applied = identified.applied;
             if identified.is_recreated {
                 target.void_snapshots().await?;
-                target.forget_stop_offsets().await?;
                 recreated.push(partition.clone());
             }
             checkpoints.insert(partition.clone(), checkpoint);
@@ -162,15 +154,15 @@ impl Store for SqlStore {
             rebuilds: rebuilds_of(&reporter),
         });
         // A target that was cut over takes its last changes, and never a new read.
-        applier.may_stop_tables = checkpoints.len() == 1 && end_offset.is_none();
+        applier.is_cut_over = end_offset.is_some();
+        applier.may_stop_tables = checkpoints.len() == 1 && !applier.is_cut_over;
         let trail = partitions.first().filter(|_| applier.may_stop_tables);
         applier.tables.gate.trail = trail.map(|partition| partition.topic.to_string());
         applier.editor.follower.trail = partitions.first().map(|first| FollowedTrail {
             context: Arc::clone(context),
             topic: first.topic.to_string(),
         });
-        let catch_up = CatchUp::new(self.handovers.clone());
-        let writer = Writer::new(applier, checkpoints, catch_up, self.status.clone(), reporter);
+        let writer = Writer::new(applier, checkpoints, self.status.clone(), reporter);
 
         let mut claim = Claim::new(writer, applied);
         claim.recreated = recreated;

@@ -5,27 +5,30 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use highwater_connector::remedy::Advice;
 use highwater_connector::{ConnectorError, Retry, TopicPartition};
-use highwater_sink_task::{Destination, Reporter, Round, Traffic, Written};
+use highwater_sink_task::copy::Defect;
+use highwater_sink_task::{Abilities, Reporter, Round, TableStore, Traffic, Written};
+use jiff::Timestamp;
 use tokio::sync::watch;
 
 use super::adopted::{
     HeldDrops, advance_sequences, bind_adopted, hold_before_mark, may_remove_adopted,
 };
 use super::apply::Applier;
-use super::claims::before_repeated_key;
+use super::claims::{ClaimGate, before_repeated_key};
 use super::direct::{Loaded, is_offer};
-use super::encryption::tls_warnings;
+use super::exclusions::ExcludedColumns;
 use super::migration::{apply_postponed, bind_batch, postponed_types};
+use super::missed::{note_lost_records, place_lost_records, unplaced_tables};
+use super::row_security::RowSecurityGuard;
 use super::small_tables::within_lock_limit;
 use super::status::{Counts, WriterStatus};
-use super::stops::{CatchUp, RejectedRecord, stop_table};
+use super::stops::{RejectedRecord, remaining_cause, stop_table};
 use super::tables::ReplacementSearch;
 use super::waiting::{WaitingRows, reject_abandoned_rows};
 use super::{Entry, EntryFailure, Item, untolerated};
 use crate::error::{Cause, Result, code, retry};
-use crate::shared::record::{Action, Shape};
+use crate::shared::record::{Action, Shape, source_table};
 use crate::shared::target::{Checkpoints, Violation};
 use crate::shared::types::Engine;
 
@@ -54,7 +57,8 @@ pub(crate) struct Writer {
     /// The last time at which the writer worked on a direct copy.
     offered_at: Option<Instant>,
     held_drops: HeldDrops,
-    catch_up: CatchUp,
+    excluded: ExcludedColumns,
+    row_security: RowSecurityGuard,
     status: watch::Sender<WriterStatus>,
     reporter: Reporter,
 }
@@ -63,7 +67,6 @@ impl Writer {
     pub(super) fn new(
         mut applier: Applier,
         checkpoints: Checkpoints,
-        catch_up: CatchUp,
         status: watch::Sender<WriterStatus>,
         reporter: Reporter,
     ) -> Self {
@@ -88,7 +91,8 @@ impl Writer {
             loaded: None,
             offered_at: None,
             held_drops: HeldDrops::default(),
-            catch_up,
+            excluded: ExcludedColumns::default(),
+            row_security: RowSecurityGuard::new(),
             status,
             reporter,
         }
@@ -106,7 +110,7 @@ impl Writer {
             self.applier.tables.cache.may_be_outdated = true;
             self.applier.session.target.confirm(partition, checkpoint).await?;
         }
-        self.follow_schema(&[]).await?;
+        self.follow_schema(&[], round).await?;
 
         // An operator may have dropped the index for which rows wait.
         if self.status.borrow().waiting_rows.is_some() {
@@ -130,7 +134,7 @@ impl Writer {
         // Excluding a stopped table is a remedy for its stop.
         let departed = self.reporter.departed_tables();
         defects.retain(|_, state| !state.stopped_source().is_some_and(|it| departed.contains(&it)));
-        let causes = self.stop_causes();
+        let causes = self.applier.tables.gate.causes().collect();
         self.report(|status| {
             status.defects = defects;
             status.stop_causes = causes;
@@ -138,24 +142,23 @@ impl Writer {
         Ok(())
     }
 
-    fn stop_causes(&self) -> BTreeMap<String, Advice> {
-        let mut causes = self.catch_up.causes().clone();
-        causes.extend(self.applier.tables.gate.causes());
-        causes
-    }
-
-    async fn follow_schema(&mut self, batch: &[Entry]) -> Result<()> {
+    async fn follow_schema(&mut self, batch: &[Entry], round: &Round) -> Result<()> {
         // A source gives up its offer if the sink builds the indexes of earlier tables meanwhile.
+        let may_get_offer = self.offered_at.is_some_and(|at| at.elapsed() < PAUSE_AFTER_OFFER);
         let is_migration =
             |it: &Entry| it.change.as_ref().is_some_and(|own| own.action == Action::Alter);
-        if self.offered_at.is_some_and(|at| at.elapsed() < PAUSE_AFTER_OFFER)
-            && !batch.iter().any(is_migration)
-        {
+        if (may_get_offer || round.is_replaying()) && !batch.iter().any(is_migration) {
             return Ok(());
         }
 
+        // The old rows of a waiting table need not satisfy the source's present constraints.
+        let mut unfollowed = self.reporter.departed_tables();
+        for table in round.tables_behind().keys().filter(|table| round.is_held(table)) {
+            Arc::make_mut(&mut unfollowed).insert(source_table(table).to_string());
+        }
+
         let Applier { session, tables, editor, .. } = &mut self.applier;
-        editor.follower.departed = self.reporter.departed_tables();
+        editor.follower.departed = unfollowed;
         editor.follow_catalog(session, tables, batch).await?;
 
         let warning = editor.follower.warning();
@@ -179,20 +182,21 @@ impl Writer {
         });
     }
 
-    /// Looks for unencrypted connections, for exposed copies, for target tables that somebody has dropped
-    /// and created again, for postponed types that can be applied, and for stopped tables that can catch up, at
-    /// most once per `CHECK_INTERVAL`.
+    /// Looks for unencrypted connections, exposed copies, recreated tables, postponed types, newly excluded
+    /// columns and claims that have become possible, at most once per `CHECK_INTERVAL`.
     async fn check_copies(&mut self) -> Result<()> {
         if self.copies_checked_at.is_some_and(|at| at.elapsed() < CHECK_INTERVAL) {
             return Ok(());
         }
         self.copies_checked_at = Some(Instant::now());
 
-        self.check_encryption();
         self.check_exposure().await?;
         self.replacements.check_next(&mut self.applier.session, &mut self.applier.tables).await?;
         self.check_postponed_types().await?;
-        self.check_stopped_tables().await?;
+        self.clear_excluded_columns().await?;
+        if self.status.borrow().defects.values().any(|state| state.stop.is_some()) {
+            self.review_claims().await?;
+        }
         self.report_held_drops().await?;
 
         // Another task or an operator may have ended a defect, and a busy sink has no idle check.
@@ -203,14 +207,9 @@ impl Writer {
         Ok(())
     }
 
-    fn check_encryption(&self) {
-        let warnings = tls_warnings(&self.applier.session.settings);
-        if self.status.borrow().tls_warnings != warnings {
-            self.report(|status| status.tls_warnings = warnings);
-        }
-    }
-
     async fn check_exposure(&mut self) -> Result<()> {
+        Box::pin(self.row_security.close_copies(&mut self.applier)).await?;
+
         let session = &mut self.applier.session;
         let settings = Arc::clone(&session.settings);
         let exposed = Box::pin(session.schema_store().exposed_objects(&settings)).await?;
@@ -239,23 +238,21 @@ impl Writer {
         Ok(())
     }
 
-    async fn check_stopped_tables(&mut self) -> Result<()> {
-        let has_stops = self.status.borrow().defects.values().any(|state| state.stop.is_some());
-        let Some((trail, checkpoint)) = self.checkpoints.first_key_value() else { return Ok(()) };
+    async fn clear_excluded_columns(&mut self) -> Result<()> {
+        let Some(checkpoint) = self.checkpoints.first_key_value() else { return Ok(()) };
+        Box::pin(self.excluded.clear(&mut self.applier, checkpoint)).await?;
 
-        if has_stops || self.catch_up.has_stopped_tables() {
-            // A task that has lost its partition must not request reads.
-            self.applier.session.target.confirm(trail, checkpoint).await?;
-            let next_offset = checkpoint.applied.next_offset.unwrap_or(0);
-            let check = self.catch_up.check(&mut self.applier, &self.reporter, trail, next_offset);
-            Box::pin(check).await?;
-        }
-
-        let causes = self.stop_causes();
-        if self.status.borrow().stop_causes != causes {
-            self.report(|status| status.stop_causes = causes);
+        if self.status.borrow().uncleared_columns != self.excluded.warnings {
+            self.report(|status| status.uncleared_columns.clone_from(&self.excluded.warnings));
         }
         Ok(())
+    }
+
+    /// Checks again why tables could not be claimed.
+    async fn review_claims(&mut self) -> Result<()> {
+        let Applier { session, tables, .. } = &mut self.applier;
+        let defects = session.target.defects().await?;
+        Box::pin(ClaimGate::review(session, tables, &defects)).await
     }
 
     async fn report_held_drops(&mut self) -> Result<()> {
@@ -282,7 +279,7 @@ impl Writer {
         let Applier { session, tables, .. } = &mut self.applier;
         Box::pin(bind_adopted(session, tables, batch, round.is_open())).await?;
         if !round.is_open() {
-            self.follow_schema(batch).await?;
+            self.follow_schema(batch, round).await?;
             self.notice_narrowing().await?;
         }
 
@@ -297,14 +294,15 @@ impl Writer {
 
             self.prepare_for_ddl(&entry.record.from, round).await?;
             if let Err(error) = self.applier.evolve(change, round.is_open()).await {
-                self.applier.rejected = RejectedRecord::of(entry, &error);
-                return Err(untolerated(error).into());
+                Box::pin(self.applier.skip_schema_change(entry, error, round.is_open())).await?;
             }
             entry.is_evolved = true;
             if self.applier.session.settings.adopts_tables {
                 self.report_held_drops().await?;
             }
         }
+
+        Box::pin(self.row_security.close_copies(&mut self.applier)).await?;
 
         if !self.applier.session.settings.deletes_rows() {
             end = before_repeated_key(&batch[..end]);
@@ -318,7 +316,17 @@ impl Writer {
     /// Binds the entries of `batch`, up to the first that needs a schema change. Returns its index.
     async fn bind_tables(&mut self, batch: &mut [Entry], is_open: bool) -> Result<Option<usize>> {
         let Applier { session, tables, editor, .. } = &mut self.applier;
-        bind_batch(session, tables, editor, batch, is_open).await
+        let due = bind_batch(session, tables, editor, batch, is_open).await?;
+
+        // An impossible change that a read replaces is attempted like any other, and then skipped.
+        let is_replaced = |entry: &Entry| {
+            let problem = entry.problem.as_ref().filter(|it| it.cause == Cause::SchemaChange);
+            let rejected = problem.and_then(|problem| RejectedRecord::of(entry, problem));
+            rejected.is_some_and(|it| it.replaced_table(&session.rebuilds).is_some())
+        };
+        let Some(at) = batch.iter().position(is_replaced) else { return Ok(due) };
+        batch[at].problem = None;
+        Ok(due.or(Some(at)))
     }
 
     /// Makes it safe to alter a table for a record of `partition`.
@@ -417,8 +425,13 @@ fn entries_due_before(earlier: &[Entry], shape: &Shape) -> Option<usize> {
 }
 
 #[async_trait]
-impl Destination for Writer {
+impl TableStore for Writer {
     type Item = Item;
+
+    fn abilities(&self) -> Abilities {
+        let keeps_current_rows = self.applier.session.settings.keeps_current_rows();
+        Abilities { keeps_current_rows, keeps_transactions: true }
+    }
 
     /// Returns true if the record must be in the same batch as the next one.
     ///
@@ -444,7 +457,7 @@ impl Destination for Writer {
         }
 
         self.check_copies().await?;
-        Box::pin(self.catch_up.load(&mut self.applier)).await?;
+        self.review_claims().await?;
         let Applier { session, tables, editor, .. } = &mut self.applier;
         Box::pin(self.held_drops.run_consented(session, tables, editor)).await?;
         self.report_held_drops().await?;
@@ -461,11 +474,6 @@ impl Destination for Writer {
 
         self.notice_narrowing().await?;
         self.report_rows(Counts::default());
-
-        // The cause of a new stop belongs in the status as soon as its record has been read again.
-        if self.catch_up.has_stopped_tables() {
-            self.copies_checked_at = None;
-        }
         Ok(())
     }
 
@@ -475,7 +483,9 @@ impl Destination for Writer {
         batch: &mut [Entry],
         round: &mut Round,
     ) -> Result<usize, ConnectorError> {
-        self.catch_up.leave_out(batch);
+        let unplaced = unplaced_tables(&self.status.borrow().defects);
+        place_lost_records(&mut self.applier.session, unplaced, batch).await?;
+
         let limit = within_lock_limit(batch);
         let end = batch[..limit].iter().position(is_offer).unwrap_or(limit);
         if end > 0 || batch.is_empty() {
@@ -483,9 +493,7 @@ impl Destination for Writer {
         }
 
         // A task with several partitions counts as being in a transaction, so that it declines the offer.
-        // So does a stopped table, which only a snapshot's mark resumes.
-        let is_open =
-            round.is_open() || self.checkpoints.len() > 1 || self.catch_up.is_stopped(&batch[0]);
+        let is_open = round.is_open() || self.checkpoints.len() > 1;
         if let Some(offer) = self.applier.take_offer(&mut batch[0], is_open).await? {
             self.offered_at = Some(Instant::now());
             self.prepare_tables(&mut batch[..1], round).await?;
@@ -551,6 +559,9 @@ impl Destination for Writer {
             stop_error = Some(error.into());
         }
 
+        if self.excluded.observe(batch) {
+            self.copies_checked_at = None;
+        }
         advance_sequences(&mut self.applier.session, batch).await.map_err(untolerated)?;
 
         let is_end = |entry: &Entry| matches!(entry.action(), Some((_, Action::SnapshotEnd)));
@@ -560,6 +571,10 @@ impl Destination for Writer {
     }
 
     async fn commit(&mut self, round: &Round) -> Result<(), ConnectorError> {
+        // The engine also commits without a batch, as for the positions of waiting tables.
+        if self.applier.is_committed {
+            self.applier.begin().await?;
+        }
         for (table, json) in round.omissions() {
             self.applier.session.target.store_omission(&table, json.as_deref()).await?;
         }
@@ -593,6 +608,45 @@ impl Destination for Writer {
         Ok(())
     }
 
+    async fn note_gap(&mut self, table: &str, _: &mut Round) -> Result<(), ConnectorError> {
+        let Applier { session, tables, .. } = &mut self.applier;
+        note_lost_records(session, tables, table).await?;
+        Ok(self.report_defects().await?)
+    }
+
+    async fn probe(
+        &mut self,
+        _table: &str,
+        entry: Option<&Entry>,
+    ) -> Result<Option<ConnectorError>, ConnectorError> {
+        let Some(entry) = entry else { return Ok(None) };
+        Ok(Box::pin(remaining_cause(&mut self.applier, entry)).await?)
+    }
+
+    async fn wanted_reads(&mut self) -> Result<BTreeMap<String, Defect>, ConnectorError> {
+        let now_s = Timestamp::now().as_second();
+        let keeps_current_rows = self.abilities().keeps_current_rows;
+        let mut wanted = BTreeMap::new();
+        for state in self.status.borrow().defects.values() {
+            let is_due = match &state.stop {
+                Some(stop) => !self.applier.tables.gate.is_blocked(&stop.table_id),
+                None => keeps_current_rows && state.needs_read(now_s),
+            };
+            if is_due {
+                wanted.extend(state.source_name().zip(state.copy.defect()));
+            }
+        }
+        Ok(wanted)
+    }
+
+    async fn note_uncaptured(
+        &mut self,
+        tables: &[String],
+        _: &mut Round,
+    ) -> Result<(), ConnectorError> {
+        Ok(self.applier.session.target.give_up_reads(tables).await?)
+    }
+
     async fn maintain(&mut self) -> Result<(), ConnectorError> {
         // A command that waits for the first copy of a trail reads the consumer group's offset. With
         // other topics, an early flush would shorten the wait for the second half of a key change.
@@ -624,11 +678,7 @@ impl Destination for Writer {
             error = retry(code::INTERRUPTED, &error.what);
         }
 
-        let error = Box::pin(stop_table(&mut self.applier, error)).await;
-        if error.code == code::INTERRUPTED {
-            self.catch_up.hand_over(&self.applier.session.settings.connector);
-        }
-        error.into()
+        Box::pin(stop_table(&mut self.applier, &self.reporter, error)).await.into()
     }
 }
 

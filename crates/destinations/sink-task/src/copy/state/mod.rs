@@ -27,6 +27,12 @@ use crate::KeptRows;
 pub enum Defect {
     /// The copy had other programs' rows, so the sink may remove none.
     NotAdopted,
+    /// Another program has changed the copy's rows.
+    OutsideChange,
+    /// The checkpoint was lost, so the copy may have some changes twice.
+    RepeatedChanges,
+    /// The copy was dropped in the target, and only an operator may have it read again.
+    LostCopy,
     /// A change lacked values, and the copy could not supply them.
     PartialRow,
     /// The source or the sink has skipped a record.
@@ -136,6 +142,11 @@ impl CopyState {
     /// Returns the rows that the last whole snapshot lacked, and that the copy still has.
     pub const fn kept_rows(&self) -> Option<&KeptRows> {
         self.kept_rows.as_ref()
+    }
+
+    /// Replaces the kept rows outside a snapshot's end, as after a truncate or an operator's consent.
+    pub fn set_kept_rows(&mut self, rows: Option<KeptRows>) {
+        self.kept_rows = rows;
     }
 
     fn add_lasting_defect(&mut self, defect: Defect) {

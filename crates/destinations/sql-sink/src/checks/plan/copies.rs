@@ -19,6 +19,7 @@ use highwater_pipeline_traits::text::{plain, printable, shell_word};
 use highwater_pipeline_traits::{
     Client, SnapshotCause, kept_rows_error, reads_only, request_automatic_snapshots,
 };
+use highwater_sink_task::waits::waiting_tables;
 use highwater_verify::{Cause, Database, Engine, TableName};
 use serde_json::Value;
 
@@ -31,37 +32,37 @@ use super::registrations::{
 use super::replaced::{CopyContent, any_row, contents, delivers_all_rows, find_rows};
 use super::target_checks::root_of;
 use crate::checks::stored::config::table_format;
-use crate::checks::stored::stored_copies::{StoredCopies, StoredCopyState};
+use crate::checks::stored::stored_copies::StoredCopies;
 use crate::shared::evolve::{TableMapping, Widening};
 use crate::shared::sql::bookkeeping::{
     OFFSETS, RowContents, RowKey, StoredRow, TABLES, joined_mappings,
 };
-use crate::shared::target::{awaited_table, written_table};
+use crate::shared::target::{TableState, awaited_table, written_table};
 use crate::shared::types::can_postpone;
 
-/// The `defect` value with which the sink marks a target table that was dropped, until a complete
-/// snapshot refills the table.
-const DROPPED: &str = "dropped";
-
-/// The `defect` value with which the sink marks a target table that has a column without values.
-/// Only a snapshot can fill that column.
-const UNFILLED: &str = "unfilled";
-
-/// The `defect` value with which the sink marks a target table whose extra rows it has kept.
-const KEPT_ROWS: &str = "kept_rows";
-
-/// The defect of a table that lacks rows or values which an earlier selection left out.
-const NEWLY_SELECTED: &str = "newly_selected";
-
-/// The defect of a table that an error has stopped while the others continue.
-const STOPPED: &str = "stopped";
+/// The reason that a command gives for an incomplete copy.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Shortfall {
+    /// The target table was dropped, and no complete snapshot has refilled it.
+    Dropped,
+    /// A column lacks values that only a snapshot can supply.
+    Unfilled,
+    /// The sink has kept rows that the source does not have.
+    KeptRows,
+    /// The table lacks rows or values that an earlier selection left out.
+    NewlySelected,
+    /// The sink could not claim the target table.
+    Unclaimed,
+    /// Changes were not applied.
+    Stale,
+}
 
 /// Time allowed for a running sink to notice that its checkpoint is missing from the target
 /// database.
 const CLAIM_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Time allowed for a running sink to insert rows that it has deferred because they conflict with a
-/// unique index.
+/// unique index, or to find that the cause of a table's stop is gone.
 const WAITING_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A source table that the target should have.
@@ -71,7 +72,7 @@ struct ExpectedCopy {
     /// Whether the sink has recorded in `highwater_tables` that it has written this table.
     is_written: bool,
     /// The reason why the target table differs from the source table, as recorded by the sink.
-    defect: Option<String>,
+    defect: Option<Shortfall>,
 }
 
 /// The result of looking for a source table's copy in the target database.
@@ -88,18 +89,15 @@ impl ExpectedCopy {
     /// Returns true if the target table exists, but lacks some of the source's changes.
     fn is_stale(&self) -> bool {
         self.presence != CopyPresence::Missing
-            && self
-                .defect
-                .as_deref()
-                .is_some_and(|it| ![DROPPED, UNFILLED, NEWLY_SELECTED].contains(&it))
+            && matches!(self.defect, Some(Shortfall::Stale | Shortfall::Unclaimed))
     }
 
     /// Describes why the target table needs a snapshot.
     fn problem(&self) -> String {
-        let problem = match self.defect.as_deref() {
-            Some(UNFILLED) => "lacks values that a migration set",
-            Some(NEWLY_SELECTED) => "lacks rows or values that are newly selected",
-            Some(STOPPED) => "is stopped by an error in the target",
+        let problem = match self.defect {
+            Some(Shortfall::Unfilled) => "lacks values that a migration set",
+            Some(Shortfall::NewlySelected) => "lacks rows or values that are newly selected",
+            Some(Shortfall::Unclaimed) => "is stopped by an error in the target",
             _ if self.is_stale() => {
                 "is stale, because some changes could not be applied completely"
             }
@@ -110,8 +108,15 @@ impl ExpectedCopy {
     }
 }
 
-fn reported_defect(state: &StoredCopyState) -> Option<String> {
-    if state.stop.is_some() { Some(STOPPED.to_owned()) } else { state.defect.clone() }
+const fn reported_defect(state: &TableState) -> Option<Shortfall> {
+    Some(match state {
+        TableState { stop: Some(_), .. } => Shortfall::Unclaimed,
+        TableState { is_dropped: true, .. } => Shortfall::Dropped,
+        TableState { is_unfilled: true, .. } => Shortfall::Unfilled,
+        _ if state.has_kept_rows() => Shortfall::KeptRows,
+        _ if state.differs() => Shortfall::Stale,
+        _ => return None,
+    })
 }
 
 /// Checks that a pipeline's target database has all expected tables, and requests snapshots to
@@ -127,7 +132,7 @@ pub(crate) struct TargetCopies<'a> {
     is_sink_new: bool,
     /// The time at which the target's checkpoint was first found missing or behind.
     lost_since: Option<Instant>,
-    /// The time at which rows that violate a unique index were first found.
+    /// The time at which a stopped table, or a row that violates a unique index, was first found.
     waiting_since: Option<Instant>,
 }
 
@@ -198,7 +203,7 @@ impl<'a> TargetCopies<'a> {
         } else {
             first_table.problem()
         };
-        let is_stopped = !is_lost && first_table.defect.as_deref() == Some(STOPPED);
+        let is_stopped = !is_lost && first_table.defect == Some(Shortfall::Unclaimed);
         let stale = tables.iter().filter(|table| table.is_stale());
         let stale: Vec<_> = stale.map(|table| shell_word(&table.table)).collect();
 
@@ -261,6 +266,26 @@ impl<'a> TargetCopies<'a> {
             }
         }
         true
+    }
+
+    /// Waits for the tables whose changes are still in the trail. Fails if one of them stays stopped.
+    async fn await_tables(
+        &mut self,
+        api: &dyn Server,
+        sink: &str,
+        waiting: BTreeSet<String>,
+    ) -> Result<TargetState, CommandError> {
+        let status = Client::new(api).status(sink).await?;
+        let stopped = status.tasks.first().and_then(|task| task.fact("tables_stopped"));
+        let table = stopped.unwrap_or_default().split(", ").find(|table| waiting.contains(*table));
+
+        let since = self.waiting_since.get_or_insert_with(Instant::now);
+        let Some(table) = table.filter(|_| since.elapsed() >= WAITING_TIMEOUT) else {
+            return Ok(TargetState::Behind);
+        };
+        let what = format!("the copy of {table} is stopped by an error");
+        let remedy = advice!("fix the cause that {} names", Action::Show.of(sink));
+        Err(incomplete(&printable(what.as_bytes()), remedy))
     }
 
     const fn note_refill(&mut self) -> TargetState {
@@ -406,6 +431,12 @@ impl TargetCheck for TargetCopies<'_> {
             return Err(waiting_rows_error(api, sink).await?);
         }
 
+        let omissions: Vec<_> = sink_rows.into_iter().filter_map(omission).collect();
+        let waiting = waiting_tables(&omissions);
+        if !waiting.is_empty() {
+            return self.await_tables(api, sink, waiting).await;
+        }
+
         let mut tables = match source {
             Some(source) => self.expected_copies(api, names, source, &mut target).await?,
             None => written_tables(api, names, &mut target).await?,
@@ -413,15 +444,14 @@ impl TargetCheck for TargetCopies<'_> {
 
         let narrowing = Narrowing::load(api, names.source, self.sink_config).await?;
         tables.retain(|expected| narrowing.selects(&expected.table));
-        let omissions: Vec<_> = sink_rows.into_iter().filter_map(omission).collect();
         let unfilled = Narrowing::unfilled(api, names.source, self.sink_config, &omissions).await?;
         for expected in tables.iter_mut().filter(|expected| unfilled.contains(&expected.table)) {
-            expected.defect = Some(NEWLY_SELECTED.to_owned());
+            expected.defect = Some(Shortfall::NewlySelected);
         }
 
         // Another snapshot would keep the same rows, so only an operator can end this defect.
         let kept: Vec<_> = tables
-            .extract_if(.., |expected| expected.defect.as_deref() == Some(KEPT_ROWS))
+            .extract_if(.., |expected| expected.defect == Some(Shortfall::KeptRows))
             .collect();
         match (self.refill(api, names, tables, is_lost).await?, kept.first()) {
             (TargetState::Complete, Some(first)) => Err(kept_rows_error(names, &first.table)),

@@ -4,23 +4,12 @@
 
 use highwater_verify::TableName;
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 
 use crate::shared::sql::Marker;
 use crate::shared::sql::bookkeeping::{
     Registration, RowContents, RowKey, StoredRow, joined_mappings,
 };
-
-/// A part of the sink's `CopyState`.
-#[derive(Deserialize)]
-pub(crate) struct StoredCopyState {
-    source: String,
-    pub(crate) defect: Option<String>,
-    #[serde(default)]
-    pub(crate) is_written: bool,
-    /// Present if an error has stopped the table.
-    pub(crate) stop: Option<IgnoredAny>,
-}
+use crate::shared::target::TableState;
 
 /// A part of the sink's mapping of a source table to its copy.
 #[derive(Deserialize)]
@@ -40,7 +29,7 @@ struct StoredCopyName {
 /// A sink's records of its copies.
 pub(crate) struct StoredCopies {
     pub(crate) registrations: Vec<Registration>,
-    states: Vec<StoredCopyState>,
+    states: Vec<TableState>,
     mappings: Vec<StoredMapping>,
 }
 
@@ -52,7 +41,7 @@ impl StoredCopies {
             match &row.contents {
                 RowContents::Registration(registration) => registrations.push(registration.clone()),
                 RowContents::Note(RowKey::State(_), json) => {
-                    states.extend(serde_json::from_str::<StoredCopyState>(json).ok());
+                    states.push(TableState::parse(json));
                 }
                 _ => {}
             }
@@ -64,8 +53,8 @@ impl StoredCopies {
     }
 
     /// Returns the state of the source table whose full name `is_source` accepts.
-    pub(crate) fn state(&self, is_source: impl Fn(&str) -> bool) -> Option<&StoredCopyState> {
-        self.states.iter().find(|state| is_source(&state.source))
+    pub(crate) fn state(&self, is_source: impl Fn(&str) -> bool) -> Option<&TableState> {
+        self.states.iter().find(|state| state.source.as_deref().is_some_and(&is_source))
     }
 
     /// Returns the sink's identification of the target table `copy` of the table `source`.

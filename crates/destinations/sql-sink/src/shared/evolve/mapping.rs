@@ -42,6 +42,9 @@ pub(crate) struct TableMapping {
     /// Whether the table had its rows before the sink started, so that its drop needs consent.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_adopted: bool,
+    /// Whether the sink has revoked the default grants, because the source table has row security.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_closed: bool,
     pub(crate) is_dropped: bool,
     /// Whether the source table is dropped, and the target table waits for that consent.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -70,6 +73,9 @@ pub(crate) struct TableMapping {
     /// The ids of the columns that the source excludes. Descriptions list them, but rows have no values.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) excluded: Vec<String>,
+    /// The ids of the excluded columns that the sink has cleared, and has not written since.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) erased: Vec<String>,
     /// Whether the inherited columns belonged to a table that this one has replaced. Those that
     /// this table lacks then count as dropped.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -231,6 +237,22 @@ impl TableMapping {
 
     pub(crate) fn column(&self, id: &str) -> Option<&MappedColumn> {
         self.columns.iter().find(|column| column.id() == Some(id))
+    }
+
+    /// Returns the name that the target column of the source column `id` has in `table`.
+    pub(crate) fn present_name<'a>(
+        &self,
+        engine: Engine,
+        id: &str,
+        table: &'a Table,
+    ) -> Option<&'a str> {
+        let mapped = self.column(id)?;
+        let column = if engine == Engine::Postgres && self.recognizes(table) == Some(true) {
+            table.columns.iter().find(|column| column.number == mapped.number)
+        } else {
+            table.column(engine, &mapped.name)
+        };
+        column.map(|column| column.name.as_str())
     }
 
     /// Returns the target column that stores the source column `id`. Returns `None` if change

@@ -126,6 +126,7 @@ impl EvolutionPlanner<'_> {
     pub(crate) fn match_columns(&self, mapping: &mut TableMapping) -> Option<EvolutionStep> {
         let SourceIdentity { dropped, excluded, is_trail, .. } = self.identity;
         mapping.excluded.clone_from(excluded);
+        mapping.erased.retain(|id| excluded.contains(id) || self.shape.column_by_id(id).is_none());
 
         // The first match of a table maps all its columns, so none of them is a later addition.
         let is_first_match = mapping.columns.iter().all(|column| column.holds.is_none());

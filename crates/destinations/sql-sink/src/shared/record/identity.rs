@@ -47,9 +47,6 @@ pub(crate) struct SourceIdentity {
     pub(crate) columns_to_erase: Vec<String>,
     /// The value that each new column has in the existing rows, by column id. Set only for a `ddl` record.
     pub(crate) defaults: BTreeMap<String, Text>,
-    /// Whether the record is the begin mark that resumes a stopped table. Unlike other marks, it alters
-    /// the table, which may have missed a `ddl` record.
-    pub(crate) resumes_table: bool,
     pub(crate) is_dropped: bool,
     /// The id of the source table that previously had this table's name. Set only if a `ddl` record
     /// reports the replacement.

@@ -275,11 +275,6 @@ impl Shape {
         self.source_names.connector.as_deref() == Some("postgresql")
     }
 
-    /// Returns true if a change of this table can trigger foreign key actions that are not logged.
-    pub(crate) const fn has_cascades(&self) -> bool {
-        self.cascades.is_some()
-    }
-
     pub(super) fn is_from_oracle(&self) -> bool {
         self.source_names.connector.as_deref() == Some("oracle")
     }

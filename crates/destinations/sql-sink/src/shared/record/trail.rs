@@ -5,10 +5,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use highwater_cdc::apply::{Rows, decode_binary};
-use highwater_cdc::batch::{
-    Descriptions, Gap, TableChange, TableEvent, TableVersion, TrailDecoder,
-};
-use highwater_cdc::decode::{Image, Operation, key_columns};
+use highwater_cdc::batch::{Descriptions, TableChange, TableEvent, TableVersion, TrailDecoder};
+use highwater_cdc::decode::{Image, key_columns};
 use highwater_cdc::defaults;
 use highwater_connector::{
     Generation, JsonScanner, LogRecord, SinkContext, SinkRecord, schema_topic,
@@ -144,10 +142,6 @@ impl EnvelopeReader {
 
         match table.filter(|_| change.has_rows()) {
             Some(table) => with_rows(&change, table, shape),
-            // This record reports lost changes that a snapshot replaces, so it has no effect of its own.
-            None if change.event() == TableEvent::Gap(Gap::NeedsSnapshot) => {
-                Ok(DecodedEvent { operation: Operation::Ddl, ..mark(&change, shape.bare()) })
-            }
             None => Ok(mark(&change, shape)),
         }
     }

@@ -191,9 +191,8 @@ fn table_keys() -> Vec<ConfigKey> {
         /// up with a snapshot. Requires write.mode=mirror, insert.mode=upsert and one partition per
         /// task.
         "unique.checks.deferred": Boolean, Some("false"), Low;
-        /// Whether a row that the target rejects stops only its table, which is read again when the
-        /// cause is gone. Requires a trail, schema.evolution=follow, and settings that keep an exact
-        /// copy.
+        /// Whether a row that the target rejects stops only its table, and those that share a
+        /// transaction with it. Their changes wait in the trail until the cause is gone.
         "table.isolation.enabled": Boolean, Some("false"), Low;
         /// Whether the target's foreign key actions and triggers may change other tables when a
         /// snapshot, a truncate or a key change removes rows. If false, the sink disables the
@@ -215,6 +214,12 @@ fn adoption_keys() -> Vec<ConfigKey> {
         /// The codes of the adopted tables and columns that the sink may drop, because the source has
         /// dropped them. The sink's warning prints the codes.
         "schema.drop.consent": List, Some(""), Low;
+        /// The codes of the definitions that may be copied, although they have a new constant and use
+        /// a table with a mask or a where. Plans and promotions print the codes.
+        "schema.review.consent": List, Some(""), Low;
+        /// Digests of the constants that such definitions may have. A plan sets it. Empty: the
+        /// constants that the target's definitions have already.
+        "schema.review.result": List, Some(""), Low;
         /// The codes of the target's own tables whose rows the source may replace. The sink's warning
         /// prints the codes. At the sink's first start, a table's name is accepted too.
         "table.overwrite.consent": List, Some(""), Low;

@@ -8,10 +8,12 @@ pub(crate) mod keys;
 pub(crate) mod naming;
 mod role_map;
 
+use std::collections::BTreeSet;
+
 use highwater_connector::{Config, Problem};
 use highwater_database::conversion::Rules;
 use highwater_database::postgres::SchemaChoice;
-use highwater_database::{Address, ConnectionSettings, DatabaseUrl, share_tls_fallbacks};
+use highwater_database::{Address, ConnectionSettings, DatabaseUrl};
 use highwater_sink_task::selection::Selection;
 
 use self::confluent::TableNames;
@@ -21,6 +23,8 @@ use crate::shared::types::Engine;
 
 pub(crate) const ADOPTION: &str = "schema.adopt.enabled";
 pub(crate) const ISOLATION: &str = "table.isolation.enabled";
+pub(crate) const REVIEW_CONSENT: &str = "schema.review.consent";
+pub(crate) const REVIEW_RESULT: &str = "schema.review.result";
 pub(crate) const DROP_CONSENT: &str = "schema.drop.consent";
 pub(crate) const OVERWRITE_CONSENT: &str = "table.overwrite.consent";
 
@@ -74,6 +78,8 @@ pub(crate) struct SchemaCopy {
     pub(crate) source: Option<Address>,
     /// Whether the source connector reads the definitions.
     uses_connector: bool,
+    /// The value of [`REVIEW_RESULT`]. Without one, it is filled from the target at its first use.
+    pub(crate) reviewed: std::sync::Arc<tokio::sync::OnceCell<BTreeSet<String>>>,
 }
 
 impl SchemaCopy {
@@ -84,8 +90,10 @@ impl SchemaCopy {
             "full" => CopyLevel::Full,
             _ => CopyLevel::None,
         };
+        let stored = BTreeSet::from_iter(config.list(REVIEW_RESULT).into_iter().map(str::to_owned));
+        let reviewed = tokio::sync::OnceCell::new_with((!stored.is_empty()).then_some(stored)).into();
         if config.text("schema.source") == "connector" {
-            return Ok(Self { level, source: None, uses_connector: true });
+            return Ok(Self { level, source: None, uses_connector: true, reviewed });
         }
 
         let address = || {
@@ -103,7 +111,7 @@ impl SchemaCopy {
             CopyLevel::None => address().ok(),
             _ => Some(address().map_err(invalid)?),
         };
-        Ok(Self { level, source, uses_connector: false })
+        Ok(Self { level, source, uses_connector: false, reviewed })
     }
 
     /// Returns true if the sink has a way to the source's catalog.
@@ -304,15 +312,15 @@ impl Settings {
         self.sweeps && self.write_mode == WriteMode::Mirror
     }
 
-    /// Returns true if a rejected row may stop only its table. A new read must then restore all that
-    /// the table has missed, and remove nothing that the settings keep.
-    pub(crate) fn isolates_tables(&self) -> bool {
-        self.wants_isolation
-            && self.is_exact_copy()
-            && self.truncates
-            && self.insert_mode == InsertMode::Upsert
-            && self.evolution == EvolutionMode::Follow
-            && !self.adopts_tables
+    /// Returns true if a rejected record may stop only its table.
+    pub(crate) const fn isolates_tables(&self) -> bool {
+        self.wants_isolation && !self.adopts_tables
+    }
+
+    /// Returns true if a new read restores all that a table has missed, and removes nothing that the
+    /// settings keep.
+    pub(crate) fn keeps_current_rows(&self) -> bool {
+        self.is_exact_copy() && self.truncates && self.insert_mode == InsertMode::Upsert
     }
 
     /// Returns true if the sink gives existing rows the default that a `ddl` record carries.
@@ -365,19 +373,10 @@ impl Secrets {
     }
 }
 
-/// Returns the `current` address if there is one. Its connections share the TLS warning of `first`.
-fn renewed(first: &Address, current: Option<Address>) -> Address {
-    let mut address = current.unwrap_or_else(|| first.clone());
-    if let (Address::Postgres(first), Address::Postgres(login)) = (first, &mut address) {
-        share_tls_fallbacks(first, login);
-    }
-    address
-}
-
 impl Settings {
     /// Returns the target's address for an additional connection.
     pub(crate) async fn current_address(&self) -> Address {
-        renewed(&self.address, self.secrets.current().await.map(|(_, address)| address))
+        self.secrets.current().await.map_or_else(|| self.address.clone(), |(_, address)| address)
     }
 
     /// Returns the source's address for a new connection, if the sink reads its catalog itself.
@@ -385,7 +384,7 @@ impl Settings {
         let first = self.schema_copy.source.as_ref()?;
         let current = self.secrets.current().await;
         let source = current.and_then(|(config, _)| SchemaCopy::new(&config).ok()?.source);
-        Some(renewed(first, source))
+        Some(source.unwrap_or_else(|| first.clone()))
     }
 }
 
@@ -404,16 +403,4 @@ fn address(config: &Config) -> Result<(Address, Option<SchemaChoice>), String> {
     }
     let settings = ConnectionSettings::for_server(&url)?;
     Ok((Address::of(&settings)?, settings.schemas))
-}
-
-/// Returns the warnings about the TLS mode of a MySQL URL.
-pub(crate) fn url_warnings(text: &str) -> Vec<String> {
-    let Ok(mut url) = DatabaseUrl::parse(text) else { return Vec::new() };
-    // The user can be in another setting, and no warning depends on it.
-    url.parameters.push(("user".to_owned(), "any".to_owned()));
-    let settings = ConnectionSettings::for_server(&url).ok();
-    settings
-        .filter(|it| it.engine == highwater_database::Engine::MySql)
-        .map(|it| it.warnings)
-        .unwrap_or_default()
 }

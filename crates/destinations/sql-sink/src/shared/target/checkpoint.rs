@@ -1,13 +1,14 @@
 //! The sink's bookkeeping tables in the target. They store the checkpoint of each topic partition,
 //! and the source table of each target table.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_cdc::apply::{Applied, LastRecord, PositionLost, StoredMarks};
 use highwater_connector::remedy::Action;
 use highwater_connector::{CONNECTOR_NAME, Retry, TopicPartition, advice};
 
 use super::Target;
+use super::copy_state::DIFFERS;
 use crate::error::{Result, SinkError, code, position_lost, retry, stop};
 use crate::shared::record::TableName;
 use crate::shared::settings::Settings;
@@ -281,6 +282,7 @@ impl Target {
         wanted: &BTreeMap<TopicPartition, Option<i64>>,
     ) -> Result<()> {
         let mut moved = Checkpoints::new();
+        let mut skipped = BTreeSet::new();
         for (partition, offset) in wanted {
             if offset.is_none() {
                 // This also replaces marks that are not readable.
@@ -296,6 +298,9 @@ impl Target {
             {
                 self.note_rewind(last.timestamp).await?;
             }
+            if old.applied.next_offset.is_some() && *offset > old.applied.next_offset {
+                skipped.insert(&partition.topic);
+            }
             moved.insert(
                 partition.clone(),
                 Checkpoint { applied: old.applied.moved_to(*offset), ..old },
@@ -305,13 +310,16 @@ impl Target {
         self.execute("BEGIN").await?;
         // A running snapshot may now miss records, so it must not delete rows.
         self.void_snapshots().await?;
+        for topic in skipped {
+            self.note_skipped_in(topic).await?;
+        }
 
         // A reset forgets which tables were written, but keeps the warnings about incomplete
         // copies.
         if wanted.values().any(Option::is_none) {
             self.offer_own_tables().await?;
             self.execute(format!(
-                "DELETE FROM {TABLES} WHERE connector = {} AND ({IS_REGISTRATION} OR source_name LIKE '%\"defect\":null%')",
+                "DELETE FROM {TABLES} WHERE connector = {} AND ({IS_REGISTRATION} OR NOT {DIFFERS})",
                 literal(&self.connector)
             ))
             .await?;

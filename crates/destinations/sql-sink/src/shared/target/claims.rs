@@ -154,7 +154,7 @@ impl Target {
     /// Lists the tables that the sink needs and may not claim.
     pub(crate) async fn unclaimed_tables(&mut self) -> Result<Vec<TableName>> {
         let stops = self.defects().await?.into_values().filter_map(|state| state.stop);
-        let mut tables: Vec<_> = stops.filter_map(|stop| Some(stop.claim?.table)).collect();
+        let mut tables: Vec<_> = stops.map(|stop| stop.claim.table).collect();
 
         let offers = self.offers().await?;
         let offered = offers.by_name.keys().map(|name| source_table(name));
@@ -203,7 +203,7 @@ pub(crate) fn written_table(contents: &RowContents) -> Option<&String> {
     match contents {
         RowContents::Registration(registration) => Some(&registration.table),
         RowContents::Note(RowKey::State(table), json) => {
-            super::CopyState::parse(json).is_written.then_some(table)
+            super::TableState::parse(json).is_written.then_some(table)
         }
         _ => None,
     }
@@ -212,7 +212,7 @@ pub(crate) fn written_table(contents: &RowContents) -> Option<&String> {
 /// Returns the table that a row shows its sink to need, and to be unable to claim.
 pub(crate) fn awaited_table(contents: &RowContents) -> Option<TableName> {
     let RowContents::Note(RowKey::State(_), json) = contents else { return None };
-    Some(super::CopyState::parse(json).stop?.claim?.table)
+    Some(super::TableState::parse(json).stop?.claim.table)
 }
 
 #[cfg(test)]

@@ -1,52 +1,38 @@
-//! Tracks whether each target table differs from its source table, and why. A complete snapshot
-//! marks the table as matching again.
+//! Stores whether each target table differs from its source table, and why.
+//!
+//! The rules are those of [`CopyState`]. [`TableState`] adds what only a database has: tables that others
+//! drop or own, columns that lack values, and tables that are created after their snapshot has begun.
 
 use std::collections::BTreeMap;
 
+use highwater_cdc::batch::Gap;
 use highwater_sink_task::KeptRows;
+use highwater_sink_task::copy::{CopyEvent, CopyState, Defect};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
-use super::{TableStop, Target};
+use super::{ClaimStop, Target};
 use crate::error::Result;
+use crate::shared::evolve::TableMapping;
 use crate::shared::record::{MergedPartition, Shape, TableName, source_table};
 use crate::shared::sql::bookkeeping::{RowContents, RowGroup, RowKey, StoredRow, TABLES};
 use crate::shared::sql::literal;
 
-/// The reason that a target table differs from its source table. If several reasons apply, the
-/// variant that is declared last is reported.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Defect {
-    /// The target table has rows that a snapshot did not deliver, and that need an operator's consent
-    /// to be removed.
-    KeptRows,
-    /// A source change was not applied to the target table. A connector skipped the
-    /// change, its record lacked values, or it matched no target row.
-    MissedChanges,
-    /// After a schema change, the target table lacks values. Only a new snapshot can supply them.
-    Unfilled,
-    /// The table was dropped in the target.
-    Dropped,
-}
+/// The SQL condition for the stored states of which [`TableState::differs`] is true.
+pub(super) const DIFFERS: &str = r#"(source_name NOT LIKE '%"defect":null%'
+    OR source_name LIKE '%"kept_rows":{%' OR source_name LIKE '%"is_unfilled":true%')"#;
+
+/// The SQL condition for the stored states with a running snapshot, in both stored forms.
+pub(crate) const HAS_SNAPSHOT: &str =
+    r#"(source_name LIKE '%"snapshot":{%' OR source_name LIKE '%"snapshot":"%')"#;
+
+/// The event of a change that the source or the sink has skipped.
+pub(crate) const SKIPPED: CopyEvent = CopyEvent::Gap(Gap::SkippedChange);
 
 /// The states of the target tables that differ from their source.
-pub(crate) type Defects = BTreeMap<String, CopyState>;
+pub(crate) type Defects = BTreeMap<String, TableState>;
 
-/// The progress of a table's running snapshot. It is discarded if a record is skipped, because the
-/// snapshot is then incomplete.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-enum SnapshotStage {
-    /// The snapshot has begun, but the target table does not exist yet. The first row will create
-    /// it.
-    AwaitingTable,
-    Running,
-    /// The snapshot is running, but rows that it has already delivered may be outdated. The sink
-    /// could not reproduce a source foreign key action, such as a cascading delete, on them.
-    Outdated,
-}
-
-/// The progress of the read with which a source repeats a direct copy that the sink has missed.
+/// The progress of a read with which the source supplies missing rows without a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Repetition {
@@ -61,9 +47,11 @@ enum Repetition {
 /// again, as after a restore of the target.
 const REPETITION_TIMEOUT_S: i64 = 15 * 60;
 
-/// An event that affects whether a target table is known to match its source table.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum CopyEvent {
+/// An event that affects a [`TableState`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum StateChange {
+    /// An event that means the same in every sink.
+    Copy(CopyEvent),
     /// The sink has written to the target table. Used only if neither `Target::reserve` nor
     /// `Target::remember` records that this connector writes the table.
     Written,
@@ -79,26 +67,27 @@ pub(crate) enum CopyEvent {
         has_table: bool,
         now_s: i64,
     },
-    /// A record was skipped, so a running snapshot is incomplete.
-    Skipped,
-    /// The sink continues at another place, so a running snapshot may lack rows.
-    PositionChanged,
-    MissedChange,
-    /// The sink could not reproduce a source foreign key action, such as a cascading delete, on the
-    /// target table, or a schema change on a row that waited outside it.
-    ///
-    /// A snapshot that is already running cannot repair the table, because it may have read the
-    /// affected rows before the action.
-    MissedAction,
+    /// The source has announced at the time `now_s` that a snapshot replaces some changes.
+    ChangesReplaced {
+        now_s: i64,
+    },
+    /// The sink has given up records of the table, which may include the marks of snapshots.
+    RecordsLost,
+    /// After a schema change, the table lacks values that only a snapshot can supply.
     Unfilled,
-    /// The target table no longer lacks values, because the source has dropped all the columns
-    /// whose values were missing.
+    /// The source has dropped all the columns whose values were missing.
     Filled,
     /// The sink no longer removes rows, so the kept ones are there on purpose.
     RowsAccepted,
 }
 
-/// The names that identify a table's replication state (`CopyState`): the target table and its
+impl From<CopyEvent> for StateChange {
+    fn from(event: CopyEvent) -> Self {
+        Self::Copy(event)
+    }
+}
+
+/// The names that identify a table's replication state (`TableState`): the target table and its
 /// source table.
 pub(crate) struct CopyName {
     pub(crate) table: TableName,
@@ -111,8 +100,24 @@ impl From<&MergedPartition> for CopyName {
     }
 }
 
+impl TableMapping {
+    /// Returns the names of this table's states, among the mappings `all`. A table that holds several
+    /// source partitions has one state per partition.
+    pub(crate) fn state_names<'a>(&self, all: impl Iterator<Item = &'a Self>) -> Vec<CopyName> {
+        let members = all.filter(|it| !it.is_dropped).filter_map(|it| it.member.as_ref());
+        let own = members.map(|member| &member.partition).filter(|it| it.root == self.id);
+        let mut names: Vec<_> = own.map(CopyName::from).collect();
+
+        if names.is_empty() {
+            let source = self.origin.as_ref().map(|(_, table)| table.clone());
+            names.push(CopyName { table: self.table.clone(), source });
+        }
+        names
+    }
+}
+
 impl Shape {
-    /// Returns the name under which this table's replication state (`CopyState`) is stored. Each
+    /// Returns the name under which this table's replication state (`TableState`) is stored. Each
     /// source partition has its own state, even if partitions share a target table.
     pub(crate) fn copy_name(&self) -> CopyName {
         let source = self.source.as_ref().map(|(_, table)| table.clone());
@@ -124,157 +129,173 @@ impl Shape {
 /// The stored record of whether a target table matches its source table, and of its running snapshot.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct CopyState {
+pub(crate) struct TableState {
     /// The name of the source table. `highwater replicate` looks up the state by this name.
     pub(crate) source: Option<String>,
     pub(crate) is_written: bool,
-    pub(crate) defect: Option<Defect>,
-    snapshot: Option<SnapshotStage>,
-    /// The rows that the sink has not removed. `defect` is then set too.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) kept: Option<KeptRows>,
+    pub(crate) copy: CopyState,
+    /// Whether the table was dropped in the target. `copy` then has a defect too.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_dropped: bool,
+    /// Whether columns lack values. It is no defect of `copy`, because dropping those columns ends it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_unfilled: bool,
+    /// Whether the sink has given up records since the last whole snapshot.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_lost_records: bool,
+    /// Whether the running snapshot began without a target table, which its first row will create.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    awaits_table: bool,
     /// Whether the rows of the running snapshot are left out, because the table has no key and keeps
     /// its old rows.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) declines_snapshot: bool,
-    /// Whether the table lacks the rows of a snapshot that was declined.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    lacks_snapshot: bool,
-    /// Set while a missed direct copy is the only reason for `defect`.
+    /// Set while the source is expected to repair the only defect of `copy`.
     #[serde(skip_serializing_if = "Option::is_none")]
     repetition: Option<Repetition>,
-    /// Set while the table waits for a read because an error has stopped it. `defect` is then set too.
+    /// Set until a read has supplied what the table missed while its name was taken.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) stop: Option<TableStop>,
+    pub(crate) stop: Option<ClaimStop>,
 }
 
-impl CopyState {
-    fn after(mut self, event: CopyEvent) -> Self {
-        self.repetition = self.repetition_after(event);
-        match event {
-            // Until the rows arrive, the table is like one whose snapshot runs: it gets no constraints,
-            // and an update need not find its row.
-            CopyEvent::MissedCopy { has_table, .. } => {
-                let awaiting = self
-                    .clone()
-                    .after(CopyEvent::MissedChange)
-                    .after(CopyEvent::SnapshotBegin { has_table });
-                self = Self { repetition: self.repetition, stop: self.stop, ..awaiting };
+/// The members that releases up to 0.6 stored in place of [`TableState::copy`].
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct EarlierState {
+    defect: Option<String>,
+    snapshot: Option<String>,
+    kept: Option<KeptRows>,
+    lacks_snapshot: bool,
+}
+
+impl TableState {
+    fn after(mut self, change: impl Into<StateChange>) -> Self {
+        let change = change.into();
+        self.repetition = self.repetition_after(&change);
+        let is_awaited = self.awaits_table && self.copy.is_reading();
+
+        match change {
+            StateChange::Copy(event) => self.copy.apply(event),
+            StateChange::Written => self.is_written = true,
+            StateChange::Missing => {
+                self.is_dropped = true;
+                self.copy = CopyState::default();
+                self.copy.apply(CopyEvent::Damaged(Defect::Replaced));
+                // A snapshot that has delivered no row yet still fills the next table.
+                if is_awaited {
+                    self.copy.apply(CopyEvent::SnapshotBegan);
+                }
             }
-            CopyEvent::Written => self.is_written = true,
-            CopyEvent::Missing => {
-                self.defect = Some(Defect::Dropped);
-                self.kept = None;
-                self.snapshot.take_if(|snapshot| *snapshot == SnapshotStage::Running);
-            }
-            // A snapshot that awaited the table now runs. Without a snapshot, nothing changes.
-            CopyEvent::Created => self.snapshot = self.snapshot.and(Some(SnapshotStage::Running)),
-            CopyEvent::SnapshotBegin { has_table } => {
-                self.declines_snapshot = false;
+            StateChange::Created => self.awaits_table = false,
+            StateChange::SnapshotBegin { has_table } => {
+                self.begin_snapshot(has_table);
                 if let Some(stop) = &mut self.stop {
                     stop.is_resumed = true;
                 }
-                self.snapshot = Some(if has_table {
-                    SnapshotStage::Running
-                } else {
-                    SnapshotStage::AwaitingTable
-                });
             }
-            CopyEvent::SnapshotEnd => {
-                self.declines_snapshot = false;
-                self.stop.take_if(|stop| stop.is_resumed);
-                // An incomplete snapshot has no stage, so it clears no defect.
-                if let Some(ended) = self.snapshot.take() {
-                    self.lacks_snapshot = false;
-                    self = self.after(CopyEvent::RowsAccepted);
-                    if ended != SnapshotStage::Outdated {
-                        self.defect = None;
-                    }
+            StateChange::SnapshotEnd => self.end_snapshot(),
+            // Until the rows arrive, the table is like one whose snapshot runs: it gets no constraints,
+            // and an update need not find its row.
+            StateChange::MissedCopy { has_table, .. } => {
+                self.copy.apply(CopyEvent::Gap(Gap::DirectCopy));
+                self.begin_snapshot(has_table);
+            }
+            StateChange::ChangesReplaced { .. } => {
+                self.copy.apply(CopyEvent::Gap(Gap::NeedsSnapshot));
+            }
+            StateChange::RecordsLost => {
+                self.has_lost_records = true;
+                self.copy.apply(CopyEvent::Gap(Gap::NeedsSnapshot));
+            }
+            StateChange::Unfilled => {
+                self.is_unfilled = true;
+                // The rows that a running snapshot has delivered lack the values too.
+                if self.copy.is_reading() && !is_awaited {
+                    self.copy.apply(CopyEvent::Gap(Gap::MissingDefault));
                 }
             }
-            CopyEvent::RowsAccepted => {
-                self.kept = None;
-                self.defect = self.defect.filter(|defect| *defect != Defect::KeptRows);
-                if std::mem::take(&mut self.lacks_snapshot) {
-                    self = self.after(CopyEvent::MissedChange);
-                }
-            }
-            CopyEvent::Skipped => self.snapshot = None,
-            // A first copy has no defect yet, and would otherwise count as complete.
-            CopyEvent::PositionChanged => {
-                if self.snapshot.take().is_some() {
-                    self.defect = self.defect.max(Some(Defect::MissedChanges));
-                }
-            }
-            // A running snapshot still reads the row that such a change did not find.
-            CopyEvent::MissedChange => self.defect = self.defect.max(Some(Defect::MissedChanges)),
-            CopyEvent::MissedAction => {
-                self.defect = self.defect.max(Some(Defect::MissedChanges));
-                self.snapshot = self.snapshot.and(Some(SnapshotStage::Outdated));
-            }
-            CopyEvent::Unfilled => {
-                self.defect = self.defect.max(Some(Defect::Unfilled));
-                self.snapshot.take_if(|snapshot| *snapshot == SnapshotStage::Running);
-            }
-            CopyEvent::Filled => {
-                let kept = self.kept.as_ref().map(|_| Defect::KeptRows);
-                self.defect = self.defect.filter(|defect| *defect != Defect::Unfilled).or(kept);
-            }
+            StateChange::Filled => self.is_unfilled = false,
+            StateChange::RowsAccepted => self.copy.set_kept_rows(None),
         }
 
-        if self.stop.is_some() {
-            self.defect = self.defect.max(Some(Defect::MissedChanges));
+        if self.stop.is_some() && self.copy.defect().is_none() {
+            self.copy.apply(SKIPPED);
         }
         self
     }
 
-    fn with_stop(self, stop: TableStop) -> Self {
-        Self { stop: Some(stop), ..self }.after(CopyEvent::Skipped)
+    fn begin_snapshot(&mut self, has_table: bool) {
+        self.declines_snapshot = false;
+        self.awaits_table = !has_table;
+        self.copy.apply(CopyEvent::SnapshotBegan);
     }
 
-    /// Ends a stop without a read, so a copy remains incomplete. A table that waited for a claim has
-    /// no copy. The source reads no partitioned table either, and each partition has its own stop.
+    fn end_snapshot(&mut self) {
+        self.declines_snapshot = false;
+        self.awaits_table = false;
+        self.stop.take_if(|stop| stop.is_resumed);
+        if self.copy.is_reading() {
+            self.is_dropped = false;
+            self.is_unfilled &= self.copy.lasting_defect() == Some(Defect::Replaced);
+            self.has_lost_records = false;
+        }
+        self.copy.apply(CopyEvent::SnapshotEnded(None));
+    }
+
+    fn with_stop(self, stop: ClaimStop) -> Self {
+        Self { stop: Some(stop), ..self }.after(SKIPPED)
+    }
+
+    /// Gives up a read that will not come, so a copy remains incomplete. A table that waited for a claim
+    /// has no copy. The source reads no partitioned table either, and each partition has its own stop.
     fn without_read(self) -> Self {
-        match self.stop.as_ref().and_then(|stop| stop.claim.as_ref()) {
-            Some(claim) if !claim.is_rename => Self::default(),
-            _ => Self { stop: None, ..self },
+        if self.stop.as_ref().is_some_and(|stop| !stop.claim.is_rename) {
+            return Self::default();
         }
+
+        let mut copy = CopyState::default();
+        copy.set_kept_rows(self.copy.kept_rows().cloned());
+        Self { copy, stop: None, ..self }.after(SKIPPED)
     }
 
-    fn repetition_after(&self, event: CopyEvent) -> Option<Repetition> {
-        match event {
-            CopyEvent::MissedCopy { now_s, .. } => {
-                let has_other_cause = self.defect.is_some() && self.repetition.is_none();
-                (!has_other_cause).then_some(Repetition::Awaited { since: now_s })
+    fn repetition_after(&self, change: &StateChange) -> Option<Repetition> {
+        match change {
+            StateChange::MissedCopy { now_s, .. } | StateChange::ChangesReplaced { now_s } => {
+                let has_other_cause = self.differs() && self.repetition.is_none();
+                (!has_other_cause).then_some(Repetition::Awaited { since: *now_s })
             }
-            CopyEvent::SnapshotBegin { .. } => self.repetition.and(Some(Repetition::Running)),
+            StateChange::SnapshotBegin { .. } => self.repetition.and(Some(Repetition::Running)),
             // The repeated read also supplies the row that a change did not find.
-            CopyEvent::Written
-            | CopyEvent::Created
-            | CopyEvent::MissedChange
-            | CopyEvent::Filled
-            | CopyEvent::RowsAccepted => self.repetition,
-            CopyEvent::SnapshotEnd
-            | CopyEvent::Missing
-            | CopyEvent::Skipped
-            | CopyEvent::PositionChanged
-            | CopyEvent::MissedAction
-            | CopyEvent::Unfilled => None,
+            StateChange::Written
+            | StateChange::Created
+            | StateChange::Copy(CopyEvent::RowNotFound)
+            | StateChange::Filled
+            | StateChange::RowsAccepted => self.repetition,
+            StateChange::Copy(_)
+            | StateChange::SnapshotEnd
+            | StateChange::Missing
+            | StateChange::RecordsLost
+            | StateChange::Unfilled => None,
         }
     }
 
-    fn with_kept_rows(self, kept: KeptRows) -> Self {
-        Self { defect: self.defect.or(Some(Defect::KeptRows)), kept: Some(kept), ..self }
+    fn with_kept_rows(mut self, kept: KeptRows) -> Self {
+        self.copy.set_kept_rows(Some(kept));
+        self
     }
 
     fn with_declined_snapshot(self) -> Self {
-        Self {
-            snapshot: None,
-            declines_snapshot: true,
-            lacks_snapshot: true,
-            repetition: None,
-            ..self
-        }
+        Self { declines_snapshot: true, ..self }.after(SKIPPED)
+    }
+
+    /// Returns true if the table may differ from its source, for another reason than a running snapshot.
+    pub(crate) const fn differs(&self) -> bool {
+        self.copy.defect().is_some() || self.has_kept_rows() || self.is_unfilled
+    }
+
+    /// Returns true if the table has rows whose removal needs an operator's consent.
+    pub(crate) const fn has_kept_rows(&self) -> bool {
+        self.copy.kept_rows().is_some()
     }
 
     /// Returns true if the source is expected to end the defect by itself, so that no repair is needed.
@@ -288,27 +309,69 @@ impl CopyState {
         }
     }
 
-    /// Returns the source's name of the table, if an error has stopped it.
-    pub(crate) fn stopped_source(&self) -> Option<String> {
-        self.stop.as_ref()?;
+    /// Returns true if the sink must request a read. A table that somebody has dropped gets none,
+    /// because that may have been intended.
+    pub(crate) fn needs_read(&self, now_s: i64) -> bool {
+        self.copy.defect() == Some(Defect::Replaced)
+            && !self.is_dropped
+            && !self.is_being_repeated(now_s)
+    }
+
+    /// Returns the table's name in the source, without its database.
+    pub(crate) fn source_name(&self) -> Option<String> {
         Some(source_table(self.source.as_deref()?).to_string())
     }
 
-    /// Returns true if a snapshot of the table is running.
-    pub(crate) const fn has_snapshot(&self) -> bool {
-        self.snapshot.is_some()
+    /// Returns the table's name in the source, if it has a stop.
+    pub(crate) fn stopped_source(&self) -> Option<String> {
+        self.stop.as_ref()?;
+        self.source_name()
     }
 
     /// Returns true if the state says anything that is worth storing.
     const fn needs_row(&self) -> bool {
-        self.is_written || self.defect.is_some() || self.snapshot.is_some()
+        self.is_written || self.differs() || self.copy.is_reading()
     }
 
     /// Parses a stored state from JSON. If the JSON is invalid, the target table is treated as
     /// having missed a change, never as complete.
-    pub(super) fn parse(json: &str) -> Self {
-        serde_json::from_str(json)
-            .unwrap_or_else(|_| Self::default().after(CopyEvent::MissedChange))
+    pub(crate) fn parse(json: &str) -> Self {
+        let parsed = serde_json::from_str(json).and_then(Self::of_any_release);
+        parsed.unwrap_or_else(|_| Self::default().after(SKIPPED))
+    }
+
+    fn of_any_release(mut json: Value) -> serde_json::Result<Self> {
+        if json.get("copy").is_some() {
+            return serde_json::from_value(json);
+        }
+
+        // Such a table was stopped by an error, and its later changes were discarded.
+        let was_stopped = json["stop"].is_object() && json["stop"]["claim"].is_null();
+        if was_stopped {
+            json["stop"] = Value::Null;
+        }
+        let EarlierState { defect, snapshot, kept, lacks_snapshot } =
+            EarlierState::deserialize(&json)?;
+        let mut state: Self = serde_json::from_value(json)?;
+
+        state.is_dropped = defect.as_deref() == Some("dropped");
+        state.is_unfilled = defect.as_deref() == Some("unfilled");
+        state.has_lost_records = was_stopped;
+        state.awaits_table = snapshot.as_deref() == Some("awaiting_table");
+        state.copy.set_kept_rows(kept);
+
+        if state.is_dropped || was_stopped {
+            state.copy.apply(CopyEvent::Damaged(Defect::Replaced));
+        } else if lacks_snapshot || defect.as_deref() == Some("missed_changes") {
+            state.copy.apply(SKIPPED);
+        }
+        if snapshot.is_some() {
+            state.copy.apply(CopyEvent::SnapshotBegan);
+        }
+        if snapshot.as_deref() == Some("outdated") {
+            state.copy.apply(CopyEvent::Damaged(Defect::UnloggedCascade));
+        }
+        Ok(state)
     }
 }
 
@@ -322,9 +385,9 @@ pub(crate) fn dismissal(table: &str) -> String {
 }
 
 impl Target {
-    /// Reads this connector's stored `CopyState`s that satisfy the SQL `condition`, by table name.
+    /// Reads this connector's stored `TableState`s that satisfy the SQL `condition`, by table name.
     /// A state records whether a target table matches its source table.
-    async fn copy_states(&mut self, condition: &str) -> Result<BTreeMap<String, CopyState>> {
+    async fn copy_states(&mut self, condition: &str) -> Result<BTreeMap<String, TableState>> {
         let sql = format!(
             "SELECT {} FROM {TABLES} WHERE connector = {} AND {} AND {condition}",
             StoredRow::COLUMNS,
@@ -335,16 +398,16 @@ impl Target {
         let mut states = BTreeMap::new();
         for row in StoredRow::parse_all(self.query(&sql).await?) {
             if let RowContents::Note(RowKey::State(table), json) = row.contents {
-                states.insert(table, CopyState::parse(&json));
+                states.insert(table, TableState::parse(&json));
             }
         }
         Ok(states)
     }
 
-    pub(crate) async fn copy_state(&mut self, table: &TableName) -> Result<CopyState> {
+    pub(crate) async fn copy_state(&mut self, table: &TableName) -> Result<TableState> {
         let mut rows = self.named_rows(&RowKey::state(table)).await?;
         rows.retain(|row| matches!(row.contents, RowContents::Note(..)));
-        Ok(self.own_text(&rows).map(CopyState::parse).unwrap_or_default())
+        Ok(self.own_text(&rows).map(TableState::parse).unwrap_or_default())
     }
 
     /// Returns true if a table's state has been read ahead.
@@ -354,19 +417,27 @@ impl Target {
 
     /// Returns the states of the target tables that differ from their source.
     pub(crate) async fn defects(&mut self) -> Result<Defects> {
-        let mut states = self.copy_states("source_name NOT LIKE '%\"defect\":null%'").await?;
-        states.retain(|_, state| state.defect.is_some());
+        let mut states = self.copy_states(DIFFERS).await?;
+        states.retain(|_, state| state.differs());
         Ok(states)
     }
 
-    /// Updates the stored state that says whether a target table matches its source table,
-    /// according to `event`. Uses the open transaction if there is one.
-    pub(crate) async fn note(&mut self, shape: &Shape, event: CopyEvent) -> Result<()> {
-        self.note_named(shape.copy_name(), event).await
+    /// Updates the stored state that says whether a target table matches its source table. Uses the
+    /// open transaction if there is one.
+    pub(crate) async fn note(
+        &mut self,
+        shape: &Shape,
+        change: impl Into<StateChange>,
+    ) -> Result<()> {
+        self.note_named(shape.copy_name(), change).await
     }
 
-    pub(crate) async fn note_named(&mut self, name: CopyName, event: CopyEvent) -> Result<()> {
-        self.change_state(name, |state| state.after(event)).await
+    pub(crate) async fn note_named(
+        &mut self,
+        name: CopyName,
+        change: impl Into<StateChange>,
+    ) -> Result<()> {
+        self.change_state(name, |state| state.after(change)).await
     }
 
     /// Records that a table keeps rows which the sink would otherwise have removed.
@@ -375,58 +446,50 @@ impl Target {
     }
 
     /// Records that the sink leaves out a table's rows until a read of it begins.
-    pub(crate) async fn note_stop(&mut self, name: CopyName, stop: TableStop) -> Result<()> {
+    pub(crate) async fn note_stop(&mut self, name: CopyName, stop: ClaimStop) -> Result<()> {
         self.change_state(name, |state| state.with_stop(stop)).await
     }
 
     /// Records that the read which ends the stop in `state` may remove all other rows of `table`.
-    pub(crate) async fn note_consent(&mut self, table: &str, state: &CopyState) -> Result<()> {
+    pub(crate) async fn note_consent(&mut self, table: &str, state: &TableState) -> Result<()> {
         let mut stop = state.stop.clone();
         if let Some(stop) = &mut stop {
             stop.has_consent = true;
         }
-        self.replace_state(table, state, &CopyState { stop, ..state.clone() }).await
+        self.replace_state(table, state, &TableState { stop, ..state.clone() }).await
     }
 
-    /// Removes the stop of a table for which no read will come.
-    pub(crate) async fn end_stop(&mut self, table: &str) -> Result<()> {
-        let Some(old) = self.defects().await?.remove(table) else { return Ok(()) };
-        self.replace_state(table, &old, &old.clone().without_read()).await
+    /// Records that no read will come for the source tables `tables`.
+    pub(crate) async fn give_up_reads(&mut self, tables: &[String]) -> Result<()> {
+        for (table, old) in self.defects().await? {
+            if old.source_name().is_some_and(|source| tables.contains(&source)) {
+                self.replace_state(&table, &old, &old.clone().without_read()).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Removes the states that only say that the source table `id` waits for a claim, except that of the
     /// table `kept`.
     pub(crate) async fn forget_claim_stops(&mut self, id: &str, kept: Option<&str>) -> Result<()> {
         for (table, old) in self.defects().await? {
-            let claim =
-                old.stop.as_ref().filter(|it| it.table_id == id).and_then(|it| it.claim.as_ref());
-            if claim.is_some_and(|claim| !claim.is_rename) && kept != Some(&table) {
-                self.replace_state(&table, &old, &CopyState::default()).await?;
+            let stop = old.stop.as_ref().filter(|it| it.table_id == id);
+            if stop.is_some_and(|stop| !stop.claim.is_rename) && kept != Some(&table) {
+                self.replace_state(&table, &old, &TableState::default()).await?;
             }
-        }
-        Ok(())
-    }
-
-    /// Removes the offsets from all stops, because they mean nothing in a recreated trail.
-    pub(crate) async fn forget_stop_offsets(&mut self) -> Result<()> {
-        for (table, old) in self.defects().await? {
-            let mut new = old.clone();
-            let Some(stop) = &mut new.stop else { continue };
-            stop.offset = None;
-            self.replace_state(&table, &old, &new).await?;
         }
         Ok(())
     }
 
     /// Records that the rows of the snapshot which has just begun are not written.
     pub(crate) async fn decline_snapshot(&mut self, name: CopyName) -> Result<()> {
-        self.change_state(name, CopyState::with_declined_snapshot).await
+        self.change_state(name, TableState::with_declined_snapshot).await
     }
 
     /// Ends the reports of kept rows, for a sink whose settings keep all rows.
     pub(crate) async fn accept_kept_rows(&mut self) -> Result<()> {
-        for (table, old) in self.copy_states("source_name LIKE '%\"kept\":%'").await? {
-            self.replace_state(&table, &old, &old.clone().after(CopyEvent::RowsAccepted)).await?;
+        for (table, old) in self.defects().await?.into_iter().filter(|(_, it)| it.has_kept_rows()) {
+            self.replace_state(&table, &old, &old.clone().after(StateChange::RowsAccepted)).await?;
         }
         Ok(())
     }
@@ -434,7 +497,7 @@ impl Target {
     async fn change_state(
         &mut self,
         name: CopyName,
-        change: impl FnOnce(CopyState) -> CopyState,
+        change: impl FnOnce(TableState) -> TableState,
     ) -> Result<()> {
         let old = self.copy_state(&name.table).await?;
         let new = change(old.clone());
@@ -442,10 +505,10 @@ impl Target {
             return Ok(());
         }
         let source = name.source.or(new.source);
-        self.replace_state(&name.table.to_string(), &old, &CopyState { source, ..new }).await
+        self.replace_state(&name.table.to_string(), &old, &TableState { source, ..new }).await
     }
 
-    /// Moves a table's stored `CopyState` from the name `from` to the name `to`. Deletes the state
+    /// Moves a table's stored `TableState` from the name `from` to the name `to`. Deletes the state
     /// if `to` is `None`.
     pub(crate) async fn move_state(
         &mut self,
@@ -454,25 +517,51 @@ impl Target {
         source: Option<&str>,
     ) -> Result<()> {
         let state = self.copy_state(from).await?;
-        let empty = CopyState::default();
+        let empty = TableState::default();
         self.replace_state(&from.to_string(), &state, &empty).await?;
         let Some(to) = to else { return Ok(()) };
         let source = source.map(str::to_owned).or_else(|| state.source.clone());
-        self.replace_state(&to.to_string(), &empty, &CopyState { source, ..state }).await
+        self.replace_state(&to.to_string(), &empty, &TableState { source, ..state }).await
     }
 
     /// Reports the tables of all running snapshots as incomplete, until a later snapshot ends.
     pub(super) async fn note_skipped_records(&mut self) -> Result<()> {
-        for (table, old) in self.copy_states("source_name NOT LIKE '%\"snapshot\":null%'").await? {
+        for (table, old) in self.copy_states(HAS_SNAPSHOT).await? {
             self.replace_state(&table, &old, &old.clone().after(CopyEvent::PositionChanged))
                 .await?;
         }
         Ok(())
     }
 
-    async fn replace_state(&mut self, table: &str, old: &CopyState, new: &CopyState) -> Result<()> {
-        self.has_new_defects |=
-            old.defect != new.defect || old.kept != new.kept || old.stop != new.stop;
+    /// Reports the tables of `topic` as incomplete, because an operator has skipped some of its records.
+    pub(super) async fn note_skipped_in(&mut self, topic: &str) -> Result<()> {
+        let all = self.mappings(None).await?;
+        let copies = all.iter().filter(|it| !it.is_dropped && !it.columns.is_empty());
+        let mut names: Vec<_> = copies.flat_map(|it| it.state_names(all.iter())).collect();
+
+        // A trail has all tables, and any other topic the one that its name ends with.
+        let has_topic = |name: &CopyName| {
+            name.source
+                .as_ref()
+                .is_some_and(|it| topic.ends_with(&format!(".{}", source_table(it))))
+        };
+        if names.iter().any(has_topic) {
+            names.retain(has_topic);
+        }
+
+        for name in names {
+            self.note_named(name, SKIPPED).await?;
+        }
+        Ok(())
+    }
+
+    async fn replace_state(
+        &mut self,
+        table: &str,
+        old: &TableState,
+        new: &TableState,
+    ) -> Result<()> {
+        self.has_new_defects |= old.differs() || new.differs();
         let key = RowKey::State(table.to_owned());
         if !new.needs_row() {
             return self.write_row(&key, None, vec![self.row_deletion(&key).into()]).await;
@@ -483,136 +572,144 @@ impl Target {
 
 #[cfg(test)]
 mod tests {
-    use highwater_sink_task::copy as shared;
-
-    use super::CopyEvent::{Created, MissedChange, Missing, Skipped, SnapshotEnd};
+    use super::StateChange::{Created, Filled, Missing, RowsAccepted, SnapshotEnd, Unfilled};
     use super::*;
     use crate::shared::target::PendingClaim;
 
-    /// Returns the events with which the sink records an event of the shared rules.
-    fn own_events(event: &shared::CopyEvent) -> Vec<CopyEvent> {
-        match event {
-            shared::CopyEvent::SnapshotBegan => vec![CopyEvent::SnapshotBegin { has_table: true }],
-            shared::CopyEvent::SnapshotEnded(_) => vec![SnapshotEnd],
-            shared::CopyEvent::Gap(_) => vec![MissedChange, Skipped],
-            shared::CopyEvent::Damaged(_) => vec![CopyEvent::MissedAction],
-            shared::CopyEvent::RowNotFound => vec![MissedChange],
-            shared::CopyEvent::PositionChanged => vec![CopyEvent::PositionChanged],
+    const BEGIN: StateChange = StateChange::SnapshotBegin { has_table: true };
+    const EARLY: StateChange = StateChange::SnapshotBegin { has_table: false };
+    const SKIP: StateChange = StateChange::Copy(SKIPPED);
+    const NOT_FOUND: StateChange = StateChange::Copy(CopyEvent::RowNotFound);
+    const MISSED: StateChange = StateChange::MissedCopy { has_table: true, now_s: 0 };
+    const KEPT: &str = r#""kept":{"rows":5,"cause":"extra_rows"}"#;
+
+    fn after(start: &TableState, changes: &[StateChange]) -> TableState {
+        changes.iter().cloned().fold(start.clone(), TableState::after)
+    }
+
+    fn state(changes: &[StateChange]) -> TableState {
+        after(&TableState::default(), changes)
+    }
+
+    fn stopped(is_rename: bool) -> TableState {
+        let table = TableName { schema: None, table: "notes".to_owned() };
+        state(&[BEGIN]).with_stop(ClaimStop::new("1", PendingClaim { table, is_rename }))
+    }
+
+    #[test]
+    fn the_states_of_earlier_releases_keep_their_meaning() {
+        let cascade = StateChange::Copy(CopyEvent::Damaged(Defect::UnloggedCascade));
+        for (members, changes) in [
+            (r#""defect":null,"snapshot":null"#, vec![]),
+            (r#""defect":null,"snapshot":"awaiting_table""#, vec![EARLY]),
+            (r#""defect":"missed_changes","snapshot":"running""#, vec![SKIP, BEGIN]),
+            (r#""defect":"missed_changes","snapshot":"outdated""#, vec![SKIP, BEGIN, cascade]),
+            (r#""defect":"unfilled""#, vec![Unfilled]),
+            (r#""defect":"dropped""#, vec![Missing]),
+            (
+                r#""defect":"missed_changes","stop":{"table_id":"1","offset":7}"#,
+                vec![StateChange::RecordsLost],
+            ),
+        ] {
+            let converted = TableState::parse(&format!("{{{members}}}"));
+            assert_eq!(converted, state(&changes), "{members}");
+            assert_eq!(TableState::parse(&serde_json::to_string(&converted).unwrap()), converted);
+        }
+
+        let claim = r#""claim":{"table":{"schema":null,"table":"notes"},"is_rename":true}"#;
+        let stop = format!(r#""stop":{{"table_id":"1","offset":null,{claim}}}"#);
+        let stored = format!(r#"{{"defect":"missed_changes",{stop}}}"#);
+        assert_eq!(TableState::parse(&stored), stopped(true));
+        assert!(TableState::parse("{").differs());
+    }
+
+    #[test]
+    fn only_lost_records_cause_a_read() {
+        assert!(state(&[StateChange::RecordsLost]).needs_read(0));
+        for changes in [
+            &[SKIP][..],
+            &[Missing],
+            &[Unfilled],
+            &[StateChange::RecordsLost, BEGIN, SKIP, SnapshotEnd],
+        ] {
+            assert!(!state(changes).needs_read(0), "{changes:?}");
         }
     }
 
     #[test]
     fn without_a_read_only_a_table_that_has_a_copy_stays_incomplete() {
-        let claim = |is_rename| {
-            let table = TableName { schema: None, table: "notes".to_owned() };
-            TableStop::of_claim("1", PendingClaim { table, is_rename })
-        };
-        let ended = |stop| CopyState::default().with_stop(stop).without_read();
-
-        assert_eq!(ended(claim(false)), CopyState::default());
-        for stop in [claim(true), TableStop::default()] {
-            let state = ended(stop);
-            assert_eq!((state.defect, state.stop), (Some(Defect::MissedChanges), None));
+        assert_eq!(stopped(false).without_read(), TableState::default());
+        for waiting in [stopped(true), state(&[StateChange::RecordsLost])] {
+            let ended = waiting.without_read();
+            assert!(ended.differs() && ended.stop.is_none() && !ended.needs_read(0));
         }
     }
 
     #[test]
-    fn every_short_history_has_the_outcome_of_the_shared_rules() {
-        for history in shared::short_histories() {
-            let mut reference = shared::CopyState::default();
-            let mut own = CopyState::default();
-            for event in &history {
-                reference.apply(event.clone());
-                own = own_events(event).into_iter().fold(own, CopyState::after);
-            }
-
-            assert_eq!(own.defect.is_some(), reference.defect().is_some(), "{history:?}");
-            assert_eq!(own.has_snapshot(), reference.is_reading(), "{history:?}");
-        }
-    }
-
-    #[test]
-    fn only_a_whole_snapshot_ends_a_defect() {
-        let defect = |events: &[CopyEvent]| {
-            events.iter().copied().fold(CopyState::default(), CopyState::after).defect
-        };
-        let [begin, early] = [true, false].map(|has_table| CopyEvent::SnapshotBegin { has_table });
-        assert_eq!(defect(&[Missing, Created, begin, MissedChange, SnapshotEnd]), None);
-        assert_eq!(defect(&[Missing, early, Missing, Created, SnapshotEnd]), None);
-        for events in [
-            &[Missing, Created, MissedChange, SnapshotEnd][..],
-            &[begin, Missing, Created, SnapshotEnd],
-            &[Missing, early, Created, Missing, Created, SnapshotEnd],
-            &[Missing, Created, begin, Skipped, SnapshotEnd],
-            &[Missing, Created, begin, CopyEvent::MissedAction, SnapshotEnd],
+    fn only_a_whole_snapshot_refills_a_dropped_table() {
+        assert!(!state(&[Missing, Created, BEGIN, NOT_FOUND, SnapshotEnd]).differs());
+        assert!(!state(&[Missing, EARLY, Missing, Created, SnapshotEnd]).differs());
+        for changes in [
+            &[Missing, Created, NOT_FOUND, SnapshotEnd][..],
+            &[BEGIN, Missing, Created, SnapshotEnd],
+            &[Missing, EARLY, Created, Missing, Created, SnapshotEnd],
+            &[Missing, Created, BEGIN, SKIP, SnapshotEnd],
         ] {
-            assert_eq!(defect(events), Some(Defect::Dropped), "{events:?}");
+            assert!(state(changes).differs() && state(changes).is_dropped, "{changes:?}");
         }
     }
 
     #[test]
-    fn a_missed_copy_needs_no_repair_while_the_source_repeats_it() {
-        let state = |events: &[CopyEvent]| {
-            events.iter().copied().fold(CopyState::default(), CopyState::after)
-        };
-        let missed = CopyEvent::MissedCopy { has_table: true, now_s: 0 };
-        let begin = CopyEvent::SnapshotBegin { has_table: true };
+    fn missing_values_end_with_their_columns_or_a_later_snapshot() {
+        assert!(!state(&[Unfilled, Filled]).differs());
+        assert!(!state(&[Unfilled, BEGIN, SnapshotEnd]).differs());
+        assert!(state(&[BEGIN, Unfilled, SnapshotEnd]).is_unfilled);
+        assert!(state(&[SKIP, Unfilled, Filled]).differs());
+    }
+
+    #[test]
+    fn a_read_that_the_source_announces_needs_no_repair() {
         let late = REPETITION_TIMEOUT_S;
+        for gap in [MISSED, StateChange::ChangesReplaced { now_s: 0 }] {
+            let missed = state(&[gap]);
+            assert!(missed.differs() && !missed.needs_read(1) && missed.needs_read(late));
+            assert!(after(&missed, &[NOT_FOUND, MISSED]).is_being_repeated(1));
+            assert!(after(&missed, &[BEGIN]).is_being_repeated(late));
+            assert_eq!(after(&missed, &[BEGIN, SnapshotEnd]), TableState::default());
+        }
 
-        assert_eq!(state(&[missed]).defect, Some(Defect::MissedChanges));
-        assert!(state(&[missed, MissedChange, missed]).is_being_repeated(1));
-        assert!(state(&[missed, begin]).is_being_repeated(late));
-        assert_eq!(state(&[missed, begin, SnapshotEnd]), CopyState::default());
-
-        assert!(!state(&[missed]).is_being_repeated(late));
-        for events in [&[MissedChange, missed][..], &[missed, begin, Skipped], &[missed, Missing]] {
-            assert!(!state(events).is_being_repeated(1), "{events:?}");
+        for changes in [&[NOT_FOUND, MISSED][..], &[MISSED, BEGIN, SKIP], &[MISSED, Missing]] {
+            assert!(!state(changes).is_being_repeated(1), "{changes:?}");
         }
     }
 
     #[test]
-    fn a_stopped_table_is_incomplete_until_a_later_snapshot_ends() {
-        let begin = CopyEvent::SnapshotBegin { has_table: true };
-        let missed = CopyEvent::MissedCopy { has_table: true, now_s: 0 };
-        let stopped = CopyState::default().after(begin).with_stop(TableStop::default());
-        let state =
-            |events: &[CopyEvent]| events.iter().copied().fold(stopped.clone(), CopyState::after);
+    fn a_table_that_waited_for_a_claim_is_incomplete_until_a_later_snapshot_ends() {
+        let stopped = stopped(false);
 
-        assert_eq!(state(&[begin, SnapshotEnd]), CopyState::default());
-        assert_eq!(state(&[begin, Skipped, SnapshotEnd]).defect, Some(Defect::MissedChanges));
-        for events in
-            [&[SnapshotEnd][..], &[missed, SnapshotEnd], &[CopyEvent::Unfilled, CopyEvent::Filled]]
-        {
-            assert_eq!(state(events), stopped, "{events:?}");
+        assert_eq!(after(&stopped, &[BEGIN, SnapshotEnd]), TableState::default());
+        assert!(after(&stopped, &[BEGIN, SKIP, SnapshotEnd]).differs());
+        for changes in [&[SnapshotEnd][..], &[MISSED, SnapshotEnd], &[Unfilled, Filled]] {
+            assert_eq!(after(&stopped, changes), stopped, "{changes:?}");
         }
     }
 
     #[test]
     fn kept_rows_are_remembered_until_a_whole_snapshot_ends() {
-        let stored = r#"{"defect":"kept_rows","kept":{"rows":5,"cause":"extra_rows"}}"#;
-        let is_reported = |events: &[CopyEvent]| {
-            let state = events.iter().copied().fold(CopyState::parse(stored), CopyState::after);
-            assert_eq!(state.kept.is_some(), state.defect.is_some(), "{events:?}");
-            state.kept.is_some()
-        };
-        let begin = CopyEvent::SnapshotBegin { has_table: true };
+        let kept = TableState::parse(&format!(r#"{{"defect":"kept_rows",{KEPT}}}"#));
 
-        assert!(is_reported(&[begin]));
-        assert!(is_reported(&[begin, Skipped, SnapshotEnd]));
-        assert!(is_reported(&[CopyEvent::Unfilled, CopyEvent::Filled]));
-        assert!(!is_reported(&[begin, SnapshotEnd]));
-        assert!(!is_reported(&[CopyEvent::RowsAccepted]));
+        assert!(after(&kept, &[BEGIN]).has_kept_rows());
+        assert!(after(&kept, &[BEGIN, SKIP, SnapshotEnd]).has_kept_rows());
+        assert!(!after(&kept, &[BEGIN, SnapshotEnd]).differs());
+        assert!(!after(&kept, &[RowsAccepted]).differs());
     }
 
     #[test]
     fn accepting_kept_rows_does_not_hide_a_declined_snapshot() {
-        let stored = r#"{"defect":"kept_rows","lacks_snapshot":true}"#;
-        let defect = |events: &[CopyEvent]| {
-            events.iter().copied().fold(CopyState::parse(stored), CopyState::after).defect
-        };
-        let begin = CopyEvent::SnapshotBegin { has_table: true };
-
-        assert_eq!(defect(&[SnapshotEnd, CopyEvent::RowsAccepted]), Some(Defect::MissedChanges));
-        assert_eq!(defect(&[begin, SnapshotEnd, CopyEvent::RowsAccepted]), None);
+        let stored = format!(r#"{{"defect":"kept_rows",{KEPT},"lacks_snapshot":true}}"#);
+        for declined in [TableState::parse(&stored), state(&[BEGIN]).with_declined_snapshot()] {
+            assert!(after(&declined, &[SnapshotEnd, RowsAccepted]).differs());
+            assert!(!after(&declined, &[BEGIN, SnapshotEnd, RowsAccepted]).differs());
+        }
     }
 }

@@ -2,6 +2,7 @@
 //! This module depends on the module `sql`.
 
 mod checkpoint;
+mod claim_stop;
 mod claims;
 mod cleanup;
 mod constraints;
@@ -22,7 +23,6 @@ mod postgres;
 mod postgres_catalog;
 mod prefetch;
 mod source_check;
-mod table_stop;
 mod watchdog;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -36,10 +36,13 @@ use highwater_database::{Address, IAM_REMEDY, TextRows as Rows};
 pub(crate) use self::checkpoint::{
     Checkpoint, Checkpoints, Fence, is_own_table, mysql_registry_definition,
 };
+pub(crate) use self::claim_stop::{ClaimStop, PendingClaim};
 pub(crate) use self::claims::{Offer, Offers, awaited_table, written_table};
 pub(crate) use self::cleanup::Cleanup;
 pub(crate) use self::constraints::Violation;
-pub(crate) use self::copy_state::{CopyEvent, CopyName, CopyState, Defect, Defects, dismissal};
+pub(crate) use self::copy_state::{
+    CopyName, Defects, HAS_SNAPSHOT, SKIPPED, StateChange, TableState, dismissal,
+};
 pub(crate) use self::direct::KeyRestoration;
 pub(crate) use self::grants::ShownGrants;
 pub(crate) use self::lock_wait::LockWait;
@@ -50,7 +53,6 @@ use self::postgres::Postgres;
 pub(crate) use self::prefetch::PrefetchRequest;
 use self::prefetch::Prefetched;
 pub(crate) use self::source_check::{SourceLikeness, writes_to_source};
-pub(crate) use self::table_stop::{PendingClaim, TableStop};
 use self::watchdog::Watchdog;
 use crate::error::{Result, SinkError, code, retry, stop};
 use crate::shared::record::TableName;

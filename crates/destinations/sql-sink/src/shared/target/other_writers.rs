@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use highwater_sink_task::OtherWriter;
 
 use super::Target;
-use super::copy_state::{CopyName, CopyState};
+use super::copy_state::{CopyName, TableState};
 use crate::error::Result;
 use crate::shared::record::{Shape, TableName};
 use crate::shared::sql::bookkeeping::{
@@ -118,9 +118,9 @@ impl Target {
         for StoredRow { connector, contents } in StoredRow::parse_all(self.query(&sql).await?) {
             let source = match contents {
                 RowContents::Registration(registration) => Some(registration.source),
-                RowContents::Note(RowKey::State(_), json) => match CopyState::parse(&json) {
+                RowContents::Note(RowKey::State(_), json) => match TableState::parse(&json) {
                     // That sink waits for a claim, and has written nothing.
-                    CopyState { is_written: false, stop: Some(_), .. } => continue,
+                    TableState { is_written: false, stop: Some(_), .. } => continue,
                     state => state.source,
                 },
                 _ => continue,

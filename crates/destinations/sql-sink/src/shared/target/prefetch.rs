@@ -27,7 +27,7 @@ type RowsByName = HashMap<String, Vec<StoredRow>>;
 pub(crate) struct PrefetchRequest {
     /// The tables whose definitions, reservations and records of creation are needed.
     pub(crate) tables: BTreeSet<TableName>,
-    /// The tables whose `CopyState`s are needed.
+    /// The tables whose `TableState`s are needed.
     pub(crate) states: BTreeSet<TableName>,
     /// The ids of the source tables whose `TableMapping`s are needed.
     pub(crate) mappings: BTreeSet<String>,

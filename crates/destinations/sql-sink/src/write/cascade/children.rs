@@ -4,13 +4,14 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use highwater_connector::CascadeColumn;
+use highwater_sink_task::copy::{CopyEvent, Defect};
 
 use crate::error::Result;
 use crate::shared::evolve::TableMapping;
 use crate::shared::record::{Action, DELETED, ParentChange, Shape, SourceForeignKey};
 use crate::shared::settings::{Settings, WriteMode};
 use crate::shared::sql::{ChildRows, Column, ParentRows, Table};
-use crate::shared::target::{CopyEvent, CopyName};
+use crate::shared::target::CopyName;
 use crate::write::Entry;
 use crate::write::session::WriteSession;
 use crate::write::tables::{TargetTables, check_names};
@@ -183,7 +184,10 @@ pub(super) async fn report_children(
         // With per-table topics, foreign keys in the target are the way to repeat the actions.
         let is_enforced = child.table.is_linked && session.settings.checks_foreign_keys;
         if change.is_trail || !is_enforced {
-            session.target.note_named(child.name, CopyEvent::MissedAction).await?;
+            session
+                .target
+                .note_named(child.name, CopyEvent::Damaged(Defect::UnloggedCascade))
+                .await?;
         }
     }
     Ok(())

@@ -1,25 +1,30 @@
 //! Leaves out the records of a source table whose target table the sink must not write.
 //!
-//! Such a table is stopped like one with a rejected row: the stop is stored, and a new snapshot ends it
-//! once the cause is gone. If a snapshot could not replace what was left out, the whole sink stops.
+//! The stop is stored, and a new snapshot ends it once the cause is gone. If a snapshot could not replace
+//! what was left out, the whole sink stops. The table does not wait in the trail, because a rename can end
+//! the stop, and its earlier records would still need the name that is taken.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use highwater_connector::remedy::Advice;
 use highwater_connector::{Retry, advice};
+use tokio::time::timeout;
 
 use super::Candidate;
-use crate::error::{Result, SinkError};
+use crate::error::{Result, SinkError, code, retry};
 use crate::shared::evolve::TableMapping;
 use crate::shared::record::{Action, Cell, Change, Shape, TableName, source_table};
 use crate::shared::settings::{EvolutionMode, InsertMode, Settings, WriteMode};
 use crate::shared::sql::{SinkDialect as _, SnapshotKeys};
-use crate::shared::target::{CopyName, Defects, PendingClaim, TableStop};
+use crate::shared::target::{ClaimStop, CopyName, Defects, PendingClaim};
 use crate::shared::types::Engine;
 use crate::write::migration::BindMode;
 use crate::write::session::WriteSession;
-use crate::write::stops::can_read_again;
 use crate::write::tables::TargetTables;
+
+/// The time in which the source must say whether it can read tables again.
+const SOURCE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The gate's answer for one record.
 #[derive(PartialEq, Eq)]
@@ -71,7 +76,7 @@ impl ClaimGate {
     /// Forgets the tables whose stops have ended.
     pub(crate) fn retain(&mut self, defects: &Defects) {
         let stops = || defects.values().filter_map(|state| state.stop.as_ref());
-        self.waiting.retain(|id, _| stops().any(|it| it.table_id == *id && it.claim.is_some()));
+        self.waiting.retain(|id, _| stops().any(|it| it.table_id == *id));
     }
 
     /// Checks the causes of the stored stops again. No transaction may be open.
@@ -82,8 +87,7 @@ impl ClaimGate {
     ) -> Result<()> {
         let mut waiting = BTreeMap::new();
         for (name, state) in defects {
-            let Some(TableStop { table_id, claim: Some(claim), has_consent, .. }) = &state.stop
-            else {
+            let Some(ClaimStop { table_id, claim, has_consent, .. }) = &state.stop else {
                 continue;
             };
             tables.mappings.read_if_empty(session).await?;
@@ -409,6 +413,14 @@ async fn may_stop_alone(
     Ok(tables.gate.has_seen_read || is_trail && can_read_again(session, trail).await?)
 }
 
+/// Returns true if the source of the topic `trail` supports reads that replace a table's rows.
+async fn can_read_again(session: &mut WriteSession, trail: &str) -> Result<bool> {
+    let Ok(barrier) = timeout(SOURCE_TIMEOUT, session.context.source_barrier(trail)).await else {
+        return Err(retry(code::INTERRUPTED, "the source connector has not answered"));
+    };
+    Ok(barrier?.is_some_and(|barrier| barrier.replaces_rows))
+}
+
 /// Returns true for a snapshot's mark, and for the row without values that stands for a direct copy.
 fn is_read(action: &Action) -> bool {
     match action {
@@ -436,7 +448,7 @@ async fn store_stop(
     tables.forget_all();
 
     let stored_name = name.table.to_string();
-    session.target.note_stop(name, TableStop::of_claim(&request.id, claim.clone())).await?;
+    session.target.note_stop(name, ClaimStop::new(&request.id, claim.clone())).await?;
     session.target.forget_claim_stops(&request.id, Some(&stored_name)).await?;
     tables.gate.waiting.insert(request.id.clone(), WaitingTable { claim, cause });
     Ok(())

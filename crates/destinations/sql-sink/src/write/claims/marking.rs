@@ -9,7 +9,6 @@ use super::TableClaims;
 use crate::error::{Result, code, retry};
 use crate::shared::record::Shape;
 use crate::shared::sql::Table;
-use crate::shared::target::Defect;
 use crate::shared::types::Engine;
 use crate::write::session::WriteSession;
 
@@ -78,5 +77,5 @@ async fn is_new_claim(
 
     // The defect lasts until the next snapshot, so a failed attempt must not restart the transaction.
     let state = session.target.copy_state(&shape.copy_name().table).await?;
-    Ok(state.defect == Some(Defect::Dropped) && !is_open)
+    Ok(state.is_dropped && !is_open)
 }

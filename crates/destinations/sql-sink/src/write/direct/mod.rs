@@ -29,7 +29,7 @@ use super::status::Counts;
 use crate::error::Result;
 use crate::shared::record::{Action, Cell};
 use crate::shared::sql::Binding;
-use crate::shared::target::{CopyEvent, Fence, KeyRestoration, Target};
+use crate::shared::target::{Fence, KeyRestoration, StateChange, Target};
 use crate::shared::types::Engine;
 
 /// A table whose rows are committed. The source waits until the checkpoint is committed too.
@@ -123,9 +123,9 @@ impl Applier {
     async fn note_loaded(&mut self, binding: &Binding, partition: &TopicPartition) -> Result<()> {
         self.session
             .target
-            .note(&binding.shape, CopyEvent::SnapshotBegin { has_table: true })
+            .note(&binding.shape, StateChange::SnapshotBegin { has_table: true })
             .await?;
-        self.session.target.note(&binding.shape, CopyEvent::SnapshotEnd).await?;
+        self.session.target.note(&binding.shape, StateChange::SnapshotEnd).await?;
 
         // The changes that were logged until now can be older than the rows, and so may take a unique
         // value that a row already has. No row waits, or the offer would have been declined.
@@ -147,7 +147,7 @@ impl Applier {
             let now_s = Timestamp::now().as_second();
             self.session
                 .target
-                .note(&change.shape, CopyEvent::MissedCopy { has_table, now_s })
+                .note(&change.shape, StateChange::MissedCopy { has_table, now_s })
                 .await?;
         }
         Ok(())

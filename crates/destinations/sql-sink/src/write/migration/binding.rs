@@ -16,9 +16,7 @@ use crate::shared::evolve::TableMapping;
 use crate::shared::record::{Action, Change, Shape};
 use crate::shared::settings::{EvolutionMode, InsertMode, Settings, WriteMode};
 use crate::shared::sql::{Binding, Table, ValueList, alterations, creation};
-use crate::shared::target::{
-    CopyEvent, CopyName, Defect, EarlierRows, Offer, Target, is_own_table,
-};
+use crate::shared::target::{CopyName, EarlierRows, Offer, StateChange, Target, is_own_table};
 use crate::shared::types::Engine;
 use crate::write::claims::{Admission, admit, mark_if_claimed};
 use crate::write::key_change::join_key_changes;
@@ -406,15 +404,16 @@ pub(super) async fn note_creation(
     if let Some(mapping) = mapping {
         // The other partitions' rows were in the dropped table too.
         if shape.partition().is_some() && session.target.remembers(&shape.table).await? {
-            tables.mappings.note_copy(session, mapping, CopyEvent::Missing).await?;
+            tables.mappings.note_copy(session, mapping, StateChange::Missing).await?;
         }
         mapping.is_created = true;
+        mapping.is_closed = false;
         tables.mappings.store(session, mapping).await?;
     } else {
         tables.claims.announce(session, &shape.table).await?;
     }
 
-    session.target.note(shape, CopyEvent::Created).await
+    session.target.note(shape, StateChange::Created).await
 }
 
 /// Reads a target table's definition, or returns `None` if the table does not exist.
@@ -438,11 +437,11 @@ async fn find_table(target: &mut Target, shape: &Shape, is_open: bool) -> Result
     }
 
     // The fact must outlast a rollback of the open transaction.
-    let must_restart = is_open && state.defect != Some(Defect::Dropped);
+    let must_restart = is_open && !state.is_dropped;
     if must_restart {
         target.execute("ROLLBACK").await?;
     }
-    target.note(shape, CopyEvent::Missing).await?;
+    target.note(shape, StateChange::Missing).await?;
 
     if must_restart {
         let what = format!("table {name} was dropped, so the transaction starts again");

@@ -39,9 +39,7 @@ pub(super) async fn follow_columns(
     let is_new = mapping.columns.is_empty();
     let is_outdated = is_outdated(request, &mapping);
     // A passive record is written, but its description does not alter the table.
-    let is_passive = is_passive(request, &mapping)
-        && !identity.resumes_table
-        && !begins_rebuild(session, request);
+    let is_passive = is_passive(request, &mapping) && !begins_repair(session, request).await?;
     let erases_columns =
         !identity.columns_to_erase.is_empty() && follows_tables(&settings, identity);
     let changes_rows = erases_columns || !identity.defaults.is_empty();
@@ -129,13 +127,17 @@ fn is_passive(request: PlacementRequest<'_>, mapping: &TableMapping) -> bool {
     is_outdated(request, mapping) || request.is_mark() && is_same_generation
 }
 
-/// Returns true for a begin mark of a table that is being rebuilt. Its description is the current
-/// one, and no row may follow that would give the table the columns of changed rules.
-fn begins_rebuild(session: &WriteSession, request: PlacementRequest<'_>) -> bool {
-    let is_rebuilt =
-        |table: String| session.rebuilds.is_requested(&source_table(&table).to_string());
-    *request.action == Action::SnapshotBegin
-        && request.shape.copy_name().source.is_some_and(is_rebuilt)
+/// Returns true for a begin mark of a table that is being rebuilt, or has lost records. Its description
+/// is the current one, and no row may follow that would bring the table's columns up to date.
+async fn begins_repair(session: &mut WriteSession, request: PlacementRequest<'_>) -> Result<bool> {
+    if *request.action != Action::SnapshotBegin {
+        return Ok(false);
+    }
+
+    let name = request.shape.copy_name();
+    let source = name.source.map(|table| source_table(&table).to_string());
+    Ok(source.is_some_and(|table| session.rebuilds.is_requested(&table))
+        || session.target.copy_state(&name.table).await?.has_lost_records)
 }
 
 /// Sets target columns to NULL after a rename has made them match an exclusion or masking rule.

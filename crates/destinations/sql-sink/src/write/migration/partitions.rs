@@ -20,7 +20,7 @@ use crate::shared::evolve::{MappedPartition, TableMapping};
 use crate::shared::record::{MergedPartition, Shape};
 use crate::shared::settings::Settings;
 use crate::shared::sql::Table;
-use crate::shared::target::CopyEvent;
+use crate::shared::target::StateChange;
 use crate::shared::types::Engine;
 use crate::write::session::WriteSession;
 use crate::write::tables::{MappingStore, TargetTables};
@@ -249,7 +249,7 @@ async fn join_root(
     }
 
     if lacks_rows {
-        session.target.note(root, CopyEvent::Unfilled).await?;
+        session.target.note(root, StateChange::Unfilled).await?;
     }
 
     // A mark can have a name that the partitioned table has lost.

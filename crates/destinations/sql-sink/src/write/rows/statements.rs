@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_connector::Retry;
+use highwater_sink_task::copy::CopyEvent;
 
 use super::{BoundChange, ChangeOrder, must_split};
 use crate::error::Result;
@@ -13,7 +14,7 @@ use crate::shared::sql::{
     BatchStep, Binding, BulkChange, CountCheck, SinkDialect as _, Statement, Verb, merge_runs,
     net_steps, steps,
 };
-use crate::shared::target::{Assumption, Cleanup, CopyEvent, Target};
+use crate::shared::target::{Assumption, Cleanup, Target};
 use crate::shared::types::Engine;
 use crate::write::session::WriteSession;
 use crate::write::status::Counts;
@@ -209,13 +210,13 @@ async fn leave_inserts_to_snapshot(
     binding: &Binding,
     plan: &mut StatementPlan<'_>,
 ) -> Result<()> {
-    if !target.copy_state(&binding.shape.copy_name().table).await?.has_snapshot() {
+    if !target.copy_state(&binding.shape.copy_name().table).await?.copy.is_reading() {
         return Ok(());
     }
 
     plan.statements.retain(|statement| statement.count != CountCheck::Incomplete);
     // The snapshot's end clears this defect. A cancelled snapshot must leave it.
-    target.note(&binding.shape, CopyEvent::MissedChange).await
+    target.note(&binding.shape, CopyEvent::RowNotFound).await
 }
 
 impl StatementPlan<'_> {
@@ -316,7 +317,7 @@ impl ExecutedStatements<'_> {
 
         let (counts, incomplete_tables) = self.count_incomplete(entries);
         for binding in incomplete_tables {
-            session.target.note(&binding.shape, CopyEvent::MissedChange).await?;
+            session.target.note(&binding.shape, CopyEvent::RowNotFound).await?;
         }
         Ok(counts)
     }

@@ -1,39 +1,28 @@
-//! Decides whether a rejected record stops only its table, and stores that stop.
-//!
-//! The writer leaves out the rows of a *stopped* table, and tries the rejected record again in *probes*.
-//! Once the target accepts it, a *read*, which is a new snapshot of the table, replaces the copy's rows.
-//! A table may therefore stop alone only if no other table depends on it, and the source can read it
-//! again.
+//! Decides whether a rejected record stops only its table, which no other table of the target may
+//! depend on.
 //!
 //! A `Shape` is a record's layout. Its `identity` describes the source table, and any migration of it.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use highwater_connector::{Retry, TopicPartition};
-use jiff::Timestamp;
-use tokio::time::timeout;
+use highwater_cdc::decode::ChangeEvent;
+use highwater_connector::{ConnectorError, LogRecord, Retry};
+use highwater_sink_task::{Rebuilds, Reporter};
 
 use crate::error::{Cause, Result, SinkError, code, retry};
 use crate::shared::evolve::TableMapping;
-use crate::shared::record::{Action, Change, Shape, TableName, source_table};
-use crate::shared::sql::{SinkDialect as _, SnapshotKeys, Table};
-use crate::shared::target::TableStop;
+use crate::shared::record::{Change, Shape, TableName};
+use crate::shared::sql::Table;
+use crate::write::Entry;
 use crate::write::apply::Applier;
 use crate::write::session::WriteSession;
-use crate::write::{Entry, is_from_snapshot};
-
-/// The time in which the source must say whether it can read tables again.
-const SOURCE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A record that the target has rejected for a reason that concerns no other row or table.
 pub(crate) struct RejectedRecord {
     shape: Arc<Shape>,
     /// The name of the copy.
     table: TableName,
-    partition: TopicPartition,
-    offset: i64,
-    is_from_snapshot: bool,
+    record: LogRecord,
     /// The error's cause.
     cause: Cause,
 }
@@ -42,22 +31,22 @@ impl RejectedRecord {
     /// Returns `None` if `error` is not provably a problem of the entry's table alone.
     pub(crate) fn of(entry: &Entry, error: &SinkError) -> Option<Self> {
         let Change { shape, action, .. } = entry.change.as_ref()?;
+        let is_trail = shape.identity.as_ref().is_some_and(|identity| identity.is_trail);
         // With a `parent_change`, the record also causes foreign key actions in other tables.
-        if entry.parent_change.is_some() || !is_own_problem(error) {
+        if !is_trail || entry.parent_change.is_some() || !is_own_problem(error) {
             return None;
         }
 
         // A row has a binding, which is its target table. A rejected schema change has none, so
-        // `store_stop` checks its table.
+        // `may_stop_alone` checks its table.
         let (shape, table) = if error.cause == Cause::SchemaChange {
-            let cannot_be_deferred = matches!(action, Action::Gap | Action::SnapshotEnd);
-            if cannot_be_deferred || !changes_only_columns(shape) {
+            if !changes_only_columns(shape) {
                 return None;
             }
             (shape, &shape.table)
         } else {
             let binding = entry.binding.as_ref()?;
-            if action.row().is_none() || !is_separable(shape) || !is_alone(&binding.table) {
+            if action.row().is_none() || !is_alone(&binding.table) {
                 return None;
             }
             (&binding.shape, &binding.table.name)
@@ -66,11 +55,21 @@ impl RejectedRecord {
         Some(Self {
             shape: Arc::clone(shape),
             table: table.clone(),
-            partition: entry.record.from.clone(),
-            offset: entry.record.offset,
-            is_from_snapshot: *action != Action::Alter && is_from_snapshot(entry),
+            record: entry.record.clone(),
             cause: error.cause.clone(),
         })
+    }
+
+    /// Returns the table's name in the record, by which the engine knows it.
+    fn source_name(&self) -> Option<String> {
+        let LogRecord { offset, value, headers, .. } = &self.record;
+        let event = ChangeEvent::decode(*offset, None, value.as_deref(), headers).ok()?;
+        event.qualified_table().map(str::to_owned)
+    }
+
+    /// Returns the table's name in the record, if a later read replaces the record's effect.
+    pub(crate) fn replaced_table(&self, rebuilds: &Rebuilds) -> Option<String> {
+        self.source_name().filter(|table| rebuilds.replaces(table, self.record.offset))
     }
 
     /// Returns true if the writer's final error is still this record's, and no retry will end it.
@@ -100,23 +99,11 @@ pub(super) fn is_own_problem(error: &SinkError) -> bool {
     is_own_cause && error.retry == Retry::Never && [code::RECORD, code::TABLE].contains(&error.code)
 }
 
-/// Returns true if no other table depends on the rows of this layout, and a read can replace them.
-pub(super) fn is_separable(shape: &Shape) -> bool {
+/// Returns true if following this layout alters only the columns of one table. The erasure of values that
+/// a rule has come to hide must not be skipped, because no later record repeats it.
+fn changes_only_columns(shape: &Shape) -> bool {
     let Some(identity) = &shape.identity else { return false };
-    // Only a trail, the single ordered topic of a source, has the marks of a read. A partition
-    // shares its rows with its root.
-    identity.is_trail
-        && identity.root.is_none()
-        && identity.partition.is_none()
-        && !shape.key.is_empty()
-        && !shape.has_cascades()
-}
-
-/// Returns true if following this layout alters only the columns of a separable table, and can wait.
-/// The erasure of values that a rule has come to hide cannot, because no later record repeats it.
-pub(super) fn changes_only_columns(shape: &Shape) -> bool {
-    let Some(identity) = &shape.identity else { return false };
-    is_separable(shape)
+    identity.root.is_none()
         && !identity.is_dropped
         && identity.replaces.is_none()
         && identity.former_parents.is_none()
@@ -139,85 +126,56 @@ fn has_own_copy_among_others(table: &TableName, id: &str, mappings: &[TableMappi
 }
 
 /// Stops the table of the record that has ended the writer with `error`, if that is safe. Returns the
-/// error to report, which after a stop makes the task start again.
-pub(crate) async fn stop_table(applier: &mut Applier, error: SinkError) -> SinkError {
-    let Some(record) = applier.rejected.take() else { return error };
+/// error that ends the writer, which the engine ignores after a stop.
+pub(crate) async fn stop_table(
+    applier: &mut Applier,
+    reporter: &Reporter,
+    error: SinkError,
+) -> SinkError {
+    let Some(rejected) = applier.rejected.take() else { return error };
+    let Some(table) = rejected.source_name() else { return error };
     let writer_allows_stop = applier.may_stop_tables
         && applier.session.settings.isolates_tables()
         && !applier.rows.has_waiting_rows();
-    if !writer_allows_stop || !record.has_caused(&error) {
+    if !writer_allows_stop || !rejected.has_caused(&error) {
         return error;
     }
 
-    match store_stop(&mut applier.session, &record).await {
-        Ok(Stopped::Table) => {
-            let table = &record.table;
-            let what = format!("the sink continues without table {table}: {}", error.what);
-            retry(code::INTERRUPTED, what)
+    match may_stop_alone(&mut applier.session, &rejected).await {
+        Ok(true) => {
+            let cause = for_status(error.clone(), &applier.session.settings.connector);
+            reporter.stop_table(&table, Some(rejected.record.offset), cause);
+            error
         }
         Err(other) if other.retry == Retry::Backoff => {
             tracing::warn!(error = %other, "a table cannot be stopped alone yet");
             retry(error.code, &error.what).with_remedy(error.remedy.clone())
         }
-        Ok(Stopped::Sink) | Err(_) => error,
+        Ok(false) | Err(_) => error,
     }
 }
 
-/// The part of the pipeline that a rejected record stops.
-enum Stopped {
-    /// Only the record's table. Its stop is stored.
-    Table,
-    /// The whole sink. Nothing is stored.
-    Sink,
+/// Returns the cause of a stop in one line, with a remedy that names the connector.
+pub(super) fn for_status(mut error: SinkError, connector: &str) -> ConnectorError {
+    error.what = error.what.replace('\n', " ");
+    error.remedy = error.remedy.of(connector).map(|text| text.replace('\n', " "));
+    error.into()
 }
 
-/// Rolls back the failed transaction, and stores the stop if the table may stop alone.
-async fn store_stop(session: &mut WriteSession, record: &RejectedRecord) -> Result<Stopped> {
-    let RejectedRecord { shape, table, partition, offset, .. } = record;
-    let Some(identity) = &shape.identity else { return Ok(Stopped::Sink) };
+/// Rolls back the failed transaction, and returns true if the target lets the record's table wait.
+async fn may_stop_alone(session: &mut WriteSession, rejected: &RejectedRecord) -> Result<bool> {
+    let RejectedRecord { shape, table, cause, .. } = rejected;
+    let Some(identity) = &shape.identity else { return Ok(false) };
     session.target.execute("ROLLBACK").await?;
 
     // The writer's own mappings can include changes that have just been rolled back.
     let mappings = session.target.mappings(None).await?;
-    if record.cause == Cause::SchemaChange && !has_written_copy(session, shape, &mappings).await? {
-        return Ok(Stopped::Sink);
+    if *cause == Cause::SchemaChange && !has_written_copy(session, shape, &mappings).await? {
+        return Ok(false);
     }
 
-    let name = shape.copy_name();
-    let state = session.target.copy_state(&name.table).await?;
-    let state_allows_stop = match &state.stop {
-        // If the same record fails twice, stopping the table has not left it out, and the task would loop.
-        Some(earlier) => earlier.offset != Some(*offset),
-        // An error during a snapshot stops the sink, because a command may be waiting for that snapshot.
-        None => !record.is_from_snapshot && !state.has_snapshot(),
-    };
-    // A rebuild applies new masks and filters, and would count as finished without its rows.
-    let is_rebuilt = name
-        .source
-        .as_deref()
-        .is_some_and(|table| session.rebuilds.is_requested(&source_table(table).to_string()));
-    if !(state_allows_stop
-        && !is_rebuilt
-        && has_own_copy_among_others(table, &identity.table_id, &mappings)
-        && session.target.other_writers(shape).await?.is_empty()
-        && can_read_again(session, &partition.topic).await?)
-    {
-        return Ok(Stopped::Sink);
-    }
-
-    let now_s = Timestamp::now().as_second();
-    let stop = TableStop::new(&identity.table_id, *offset, state.stop.as_ref(), now_s);
-    let fence = session.target.fence(partition);
-    session.target.execute("BEGIN").await?;
-    // This fails if another task has taken over the partition.
-    session.target.hold(&fence).await?;
-    // A running snapshot will now miss rows, so its end must not delete any.
-    let quoted = session.engine().qualified(table);
-    let void_snapshot = SnapshotKeys::discard_named(&session.settings.connector, &quoted);
-    session.target.execute(void_snapshot).await?;
-    session.target.note_stop(name, stop).await?;
-    session.target.execute("COMMIT").await?;
-    Ok(Stopped::Table)
+    Ok(has_own_copy_among_others(table, &identity.table_id, &mappings)
+        && session.target.other_writers(shape).await?.is_empty())
 }
 
 /// Returns true if the sink has written the table of `shape` under its present name, and no other table
@@ -238,19 +196,11 @@ async fn has_written_copy(
     Ok(table.as_ref().is_some_and(is_alone) && is_written)
 }
 
-/// Returns true if the source of the topic `trail` supports reads that replace a table's rows.
-pub(crate) async fn can_read_again(session: &mut WriteSession, trail: &str) -> Result<bool> {
-    let Ok(barrier) = timeout(SOURCE_TIMEOUT, session.context.source_barrier(trail)).await else {
-        return Err(retry(code::INTERRUPTED, "the source connector has not answered"));
-    };
-    Ok(barrier?.is_some_and(|barrier| barrier.replaces_rows))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::error::bad_record;
-    use crate::shared::record::SourceIdentity;
+    use crate::shared::record::{Action, SourceIdentity};
     use crate::write::test_support::{
         binding, identity, keyless_binding, mapping, settings, shape, streamed, upsert,
     };
@@ -267,7 +217,7 @@ mod tests {
         }
         assert!(RejectedRecord::of(&row, &retry(code::CONNECTION, "closed")).is_none());
         assert!(RejectedRecord::of(&streamed(&orders, Action::Truncate), &check).is_none());
-        assert!(RejectedRecord::of(&upsert(&keyless_binding("log"), ["1", "1"]), &check).is_none());
+        assert!(RejectedRecord::of(&upsert(&keyless_binding("log"), ["1", "1"]), &check).is_some());
     }
 
     #[test]
@@ -287,20 +237,10 @@ mod tests {
             SourceIdentity { columns_to_erase: vec!["2".to_owned()], ..identity("1") },
             SourceIdentity { replaces: Some("2".to_owned()), ..identity("1") },
             SourceIdentity { is_dropped: true, ..identity("1") },
+            SourceIdentity { is_trail: false, ..identity("1") },
         ] {
             assert!(!stops(other.clone()), "{other:?}");
         }
-    }
-
-    #[test]
-    fn partitions_and_per_table_topics_cannot_be_left_out() {
-        let root = Some(shape("all", identity("2")));
-        assert!(is_separable(&shape("orders", identity("1"))));
-        assert!(!is_separable(&shape("orders", SourceIdentity { root, ..identity("1") })));
-        assert!(!is_separable(&shape(
-            "orders",
-            SourceIdentity { is_trail: false, ..identity("1") }
-        )));
     }
 
     #[test]
@@ -319,10 +259,8 @@ mod tests {
     }
 
     #[test]
-    fn only_an_exact_copy_isolates_tables() {
-        let enabled = (crate::shared::settings::ISOLATION, "true");
-        assert!(settings(&[enabled]).isolates_tables());
-        assert!(!settings(&[]).isolates_tables());
+    fn only_an_exact_copy_may_replace_a_stopped_tables_changes_by_a_read() {
+        assert!(settings(&[]).keeps_current_rows());
 
         for other in [
             ("write.mode", "history"),
@@ -331,10 +269,8 @@ mod tests {
             ("delete.enabled", "false"),
             ("truncate.enabled", "false"),
             ("snapshot.delete.enabled", "false"),
-            ("schema.evolution", "widen"),
-            ("schema.adopt.enabled", "true"),
         ] {
-            assert!(!settings(&[enabled, other]).isolates_tables(), "{other:?}");
+            assert!(!settings(&[other]).keeps_current_rows(), "{other:?}");
         }
     }
 }

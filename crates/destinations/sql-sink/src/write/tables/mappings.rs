@@ -7,7 +7,7 @@ use crate::shared::evolve::{MappedPartition, Scopes, TableMapping};
 use crate::shared::record::{Shape, TableName};
 use crate::shared::settings::Settings;
 use crate::shared::sql::{Binding, Table};
-use crate::shared::target::{CopyEvent, CopyName};
+use crate::shared::target::{SKIPPED, StateChange};
 use crate::write::session::WriteSession;
 
 /// The mappings that are stored in the target, as one writer has last read or written them.
@@ -130,19 +130,6 @@ impl MappingStore {
         })
     }
 
-    /// Returns the names under which the target stores whether a mapping's table matches its source.
-    /// A table that holds several source partitions has one state per partition.
-    fn state_names(&self, mapping: &TableMapping) -> Vec<CopyName> {
-        let mut names: Vec<_> =
-            self.members(&mapping.id).map(|member| CopyName::from(&member.partition)).collect();
-
-        if names.is_empty() {
-            let source = mapping.origin.as_ref().map(|(_, table)| table.clone());
-            names.push(CopyName { table: mapping.table.clone(), source });
-        }
-        names
-    }
-
     /// Returns the mapping of a source table. It is read from the target on each call, because
     /// another task may write the same table. The first call reads all mappings.
     pub(crate) async fn read(
@@ -189,15 +176,16 @@ impl MappingStore {
         Ok(())
     }
 
-    /// Applies `event` to the stored states that say whether a mapping's table matches its source.
+    /// Applies `change` to the stored states that say whether a mapping's table matches its source.
     pub(crate) async fn note_copy(
         &self,
         session: &mut WriteSession,
         mapping: &TableMapping,
-        event: CopyEvent,
+        change: impl Into<StateChange>,
     ) -> Result<()> {
-        for name in self.state_names(mapping) {
-            session.target.note_named(name, event).await?;
+        let change = change.into();
+        for name in mapping.state_names(self.iter()) {
+            session.target.note_named(name, change.clone()).await?;
         }
         Ok(())
     }
@@ -222,19 +210,18 @@ impl MappingStore {
             return Ok(scope);
         }
 
-        session.target.note(&binding.shape, CopyEvent::MissedChange).await?;
-        session.target.note(&binding.shape, CopyEvent::Skipped).await?;
+        session.target.note(&binding.shape, SKIPPED).await?;
         Ok(Some("FALSE".to_owned()))
     }
 }
 
 /// Returns the event that raises the warning about missing values if the list `unfilled` has grown,
 /// or clears the warning if that list has become empty.
-fn fill_event(old: Option<&TableMapping>, new: &TableMapping) -> Option<CopyEvent> {
+fn fill_event(old: Option<&TableMapping>, new: &TableMapping) -> Option<StateChange> {
     let before = old.map_or(0, |old| old.unfilled.len());
     match new.unfilled.len() {
-        0 if before > 0 => Some(CopyEvent::Filled),
-        count if count > before => Some(CopyEvent::Unfilled),
+        0 if before > 0 => Some(StateChange::Filled),
+        count if count > before => Some(StateChange::Unfilled),
         _ => None,
     }
 }
@@ -315,7 +302,7 @@ mod tests {
             dropped(partition_mapping("west", "1")),
         ]);
         let names = |mapping: TableMapping| -> Vec<String> {
-            store.state_names(&mapping).into_iter().map(|name| name.table.table).collect()
+            mapping.state_names(store.iter()).into_iter().map(|name| name.table.table).collect()
         };
 
         assert_eq!(names(mapping("1", "orders")), ["north", "south"]);
@@ -330,10 +317,10 @@ mod tests {
         };
         let event = |old, new| fill_event(Some(&lacking(old)), &lacking(new));
 
-        assert_eq!(fill_event(None, &lacking(1)), Some(CopyEvent::Unfilled));
-        assert_eq!(event(1, 2), Some(CopyEvent::Unfilled));
+        assert_eq!(fill_event(None, &lacking(1)), Some(StateChange::Unfilled));
+        assert_eq!(event(1, 2), Some(StateChange::Unfilled));
         assert_eq!(event(2, 1), None);
-        assert_eq!(event(1, 0), Some(CopyEvent::Filled));
+        assert_eq!(event(1, 0), Some(StateChange::Filled));
         assert_eq!(event(0, 0), None);
     }
 }

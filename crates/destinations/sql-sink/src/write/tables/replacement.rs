@@ -4,7 +4,7 @@
 use super::{MappingStore, TargetTables};
 use crate::error::{Cause, Result};
 use crate::shared::evolve::TableMapping;
-use crate::shared::target::CopyEvent;
+use crate::shared::target::StateChange;
 use crate::write::session::WriteSession;
 
 /// The maximum number of target tables that one search checks.
@@ -86,7 +86,7 @@ async fn check_suspect(
     if mapping.generation.is_empty() {
         return Ok(());
     }
-    tables.mappings.note_copy(session, &mapping, CopyEvent::Missing).await
+    tables.mappings.note_copy(session, &mapping, StateChange::Missing).await
 }
 
 /// Records that somebody dropped a mapping's target table, and that the sink takes the table which
@@ -101,8 +101,8 @@ pub(crate) async fn report_replacement(
 
     // A mapping without a generation has only taken over the table, and has written nothing.
     if !mapping.generation.is_empty() {
-        tables.mappings.note_copy(session, mapping, CopyEvent::Missing).await?;
-        tables.mappings.note_copy(session, mapping, CopyEvent::Created).await?;
+        tables.mappings.note_copy(session, mapping, StateChange::Missing).await?;
+        tables.mappings.note_copy(session, mapping, StateChange::Created).await?;
     }
     tables.mappings.store(session, mapping).await
 }

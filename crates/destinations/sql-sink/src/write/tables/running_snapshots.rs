@@ -22,7 +22,7 @@ pub(crate) struct RunningSnapshots {
 }
 
 impl RunningSnapshots {
-    pub(super) fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.is_running.clear();
     }
 

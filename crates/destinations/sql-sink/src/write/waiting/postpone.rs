@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use highwater_connector::Retry;
+use highwater_sink_task::copy::CopyEvent;
 
 use super::{WaitingRow, WaitingRowId, WaitingRows, keyed_row, old_row};
 use crate::error::{Result, bad_record};
 use crate::shared::record::{Action, Row};
 use crate::shared::sql::whole_row::{self, NamedValues};
 use crate::shared::sql::{Binding, SinkDialect as _, Table, steps};
-use crate::shared::target::{Cleanup, CopyEvent};
+use crate::shared::target::Cleanup;
 use crate::shared::types::SqlType;
 use crate::write::Entry;
 use crate::write::session::WriteSession;
@@ -72,7 +73,7 @@ impl WaitingRows {
         }
         if previous.is_none() && is_partial {
             counts.incomplete += 1;
-            session.target.note(&binding.shape, CopyEvent::MissedChange).await?;
+            session.target.note(&binding.shape, CopyEvent::RowNotFound).await?;
         }
 
         let snapshot_keys = if has_key { session.snapshot_keys(binding) } else { None };

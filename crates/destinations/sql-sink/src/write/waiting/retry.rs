@@ -3,13 +3,15 @@
 use std::collections::HashMap;
 use std::time::Instant;
 
+use highwater_sink_task::copy::CopyEvent;
+
 use super::schema_change::report_lost_rows;
 use super::{WaitingRow, WaitingRowId, WaitingRows};
 use crate::error::{Result, SinkError, bad_record};
 use crate::shared::record::TableName;
 use crate::shared::sql::Table;
 use crate::shared::sql::whole_row::{self, NamedValues};
-use crate::shared::target::{CopyEvent, CopyName, Violation};
+use crate::shared::target::{CopyName, StateChange, Violation};
 use crate::shared::types::Engine;
 use crate::write::rejection::BadRecords;
 use crate::write::session::WriteSession;
@@ -102,7 +104,7 @@ impl RowRetry<'_> {
         let table = definitions.get(&row.table).and_then(Option::as_ref);
         let Some(table) = table.filter(|table| row.belongs_to(table)) else {
             // After a schema change, only a snapshot can supply the row.
-            return self.session.target.note_named(name, CopyEvent::Unfilled).await;
+            return self.session.target.note_named(name, StateChange::Unfilled).await;
         };
 
         let engine = self.session.engine();
@@ -114,7 +116,8 @@ impl RowRetry<'_> {
 
         // The row keeps waiting while a snapshot may be the cause. The stored rows then need no update.
         if Violation::of(&error) == Some(Violation::Unique)
-            && (!is_past_snapshot || self.session.target.copy_state(&id.copy).await?.has_snapshot())
+            && (!is_past_snapshot
+                || self.session.target.copy_state(&id.copy).await?.copy.is_reading())
         {
             self.waiting.add(id.clone(), WaitingRow { violated_index: error.constraint, ..row });
             self.waiting.is_changed = was_changed;
@@ -122,7 +125,7 @@ impl RowRetry<'_> {
         }
 
         self.reject(row, table, error).await?;
-        self.session.target.note_named(name, CopyEvent::MissedChange).await
+        self.session.target.note_named(name, CopyEvent::RowNotFound).await
     }
 
     /// Treats a row as a bad record. If that is tolerated, restores the row's previous version.

@@ -1,11 +1,13 @@
 //! Takes the postponed rows through a schema change of their table.
 
+use highwater_sink_task::copy::{CopyEvent, Defect};
+
 use super::{RowRetry, WaitingRowId, WaitingRows};
 use crate::error::Result;
 use crate::shared::evolve::{EvolutionPlanner, RowMigration, TableMapping};
 use crate::shared::record::{Shape, TableName};
 use crate::shared::sql::SnapshotKeys;
-use crate::shared::target::{CopyEvent, CopyName};
+use crate::shared::target::{CopyName, StateChange};
 use crate::write::migration::converted_default;
 use crate::write::session::WriteSession;
 use crate::write::tables::MappingStore;
@@ -50,7 +52,7 @@ impl RowRetry<'_> {
         lost.dedup_by(|(first, _), (second, _)| first.copy == second.copy);
         for (id, row) in lost {
             let name = CopyName { table: id.copy, source: row.source };
-            self.session.target.note_named(name, CopyEvent::Unfilled).await?;
+            self.session.target.note_named(name, StateChange::Unfilled).await?;
         }
 
         self.waiting.store_if_changed(&mut self.session.target).await?;
@@ -87,7 +89,7 @@ impl WaitingRows {
             let root = identity.root.as_ref().and_then(|root| root.identity.as_ref());
             let mapping = mappings.get(&root.unwrap_or(identity).table_id);
             if let Some(mapping) = mapping.filter(|mapping| !mapping.is_dropped) {
-                mappings.note_copy(session, mapping, CopyEvent::Unfilled).await?;
+                mappings.note_copy(session, mapping, StateChange::Unfilled).await?;
             }
         }
         Ok(())
@@ -194,5 +196,5 @@ pub(super) async fn report_lost_rows(
     }
 
     // Unlike a report of missing values, this one outlasts the drop of a column.
-    mappings.note_copy(session, mapping, CopyEvent::MissedAction).await
+    mappings.note_copy(session, mapping, CopyEvent::Damaged(Defect::UnloggedCascade)).await
 }
