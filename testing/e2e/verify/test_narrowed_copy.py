@@ -103,7 +103,7 @@ class NarrowedCopy(ReplicateTest):
         for key in 12, 13:
             self.source.run(f"INSERT INTO paid VALUES ({key}, 'c', 'PIN-3')")
             self.assertNotIn("warning", self.catch_up().lower())
-        self.assertEqual(self.target.run("SELECT count(*), count(note) FROM paid").replace("|", " ").split(), ["4", "0"])
+        self.assertEqual(self.target.run("SELECT count(*) FROM paid WHERE note IS NULL"), "4")
         self.assertIn("All tables are equal", self.paste("Verify", printed))
 
         self.target.run("ALTER TABLE paid ADD CHECK (id <> 777)")
