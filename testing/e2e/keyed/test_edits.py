@@ -37,7 +37,7 @@ class Edits(KeyedTest):
         self.mirrors("customers")
         self.deliver(exclude_tables=["customers"])
 
-        # The periodic work that resumes this stopped table also looks for dropped ones.
+        # The periodic work that looks for dropped tables runs while this table is stopped.
         self.store.redis.call("SET", "later:1", "theirs")
         self.sql("DROP TABLE customers; CREATE TABLE later (id int PRIMARY KEY); INSERT INTO later VALUES (1)")
         self.reports("later:1")

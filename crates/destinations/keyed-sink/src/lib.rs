@@ -8,12 +8,12 @@
 //!
 //! ```
 //! use highwater_connector::SinkTask;
-//! use highwater_sink_task::ApplyTask;
+//! use highwater_sink_task::CopyTask;
 //! use highwater_keyed_sink::keyed::{KeyedSink, KeyedStore};
 //!
 //! // The body of `SinkConnector::task`.
 //! fn task(connector: &str, store: impl KeyedStore) -> Box<dyn SinkTask> {
-//!     Box::new(ApplyTask::new(KeyedSink::new(connector, store)))
+//!     Box::new(CopyTask::new(KeyedSink::new(connector, store)))
 //! }
 //! ```
 

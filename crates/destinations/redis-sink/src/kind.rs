@@ -10,7 +10,7 @@ use highwater_connector::{Config, Problem, SinkTask};
 use highwater_keyed_sink::keyed::{InvalidatingSink, Table, Template};
 use highwater_keyed_sink::kind::{Access, Contents, Profile, Scheme, StoreKind, copy_task};
 use highwater_pipeline_traits::kind::{Field, Form, Settings, setting};
-use highwater_sink_task::ApplyTask;
+use highwater_sink_task::CopyTask;
 use highwater_sink_task::selection::Selection;
 
 use crate::bookkeeping::NAMESPACE;
@@ -155,7 +155,7 @@ impl StoreKind for RedisKind {
             Mode::Copy => copy_task(config, store, selection),
             Mode::Invalidate => {
                 let sink = InvalidatingSink::new(RedisCache::new(store.settings));
-                Box::new(ApplyTask::new(sink.with_selection(selection)))
+                Box::new(CopyTask::new(sink.with_selection(selection)))
             }
         }
     }

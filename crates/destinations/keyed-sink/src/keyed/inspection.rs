@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::kind::{Defect, DocumentOutline, Inventory};
 use highwater_pipeline_traits::selection::qualified;
+use highwater_sink_task::waits::waiting_tables;
 use highwater_verify::{
     Cause, Error, NestedTable, StoredRow, StreamedColumn, StreamedTarget, TableName,
 };
@@ -113,8 +114,11 @@ impl<R: KeyedReader> Inventory for KeyedCopies<R> {
     }
 
     fn defects(&self) -> Result<BTreeMap<String, Defect>, CommandError> {
-        let mut defects = BTreeMap::new();
-        for CopiedTable { source, state, rejected, .. } in self.state()?.tables.into_values() {
+        let SavedState { omissions, tables, .. } = self.state()?;
+        let waiting = waiting_tables(&Vec::from_iter(omissions.into_values())).into_iter();
+        let mut defects: BTreeMap<_, _> =
+            waiting.map(|table| (table, Defect::Recorded("is incomplete"))).collect();
+        for CopiedTable { source, state, rejected, .. } in tables.into_values() {
             // Kept rows are those that a snapshot lacked, but that the guard on removals did not let it delete.
             if state.kept_rows().is_some() {
                 defects.insert(source, Defect::KeptRows);

@@ -8,8 +8,11 @@
 //! fenced. The only other state is the *epoch*: the id of the server that has received all deletes,
 //! with a hash of the templates, the lists of tables and the shaping rules. The worker stores it. If
 //! the epoch differs or is missing, all tables are swept.
+//!
+//! A table that waits needs no position either. Its name is stored with the epoch, and each pass
+//! through the trail begins with a sweep of those tables.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -18,20 +21,21 @@ use highwater_cdc::batch::{TableChange, TableEvent, TableVersion};
 use highwater_cdc::decode::Operation;
 use highwater_cdc::source::warning_code;
 use highwater_connector::{
-    RebuildLedger, RebuildStore, SinkContext, TableDescription, TopicPartition, schema_topic,
+    ConnectorError, RebuildLedger, RebuildStore, SinkContext, TableDescription, TopicPartition,
+    schema_topic,
 };
 use highwater_sink_task::copy::CopyStatus;
 use highwater_sink_task::selection::Selection;
 use highwater_sink_task::{
-    Claim, CommitPolicy, Destination, Entry, ErrorCodes, Reporter, Round, Store, Traffic,
-    TrailItem, TrailReader, Written,
+    Abilities, Claim, CommitPolicy, CopySink, Entry, ErrorCodes, Reporter, Round, TableStore,
+    Traffic, TrailItem, TrailReader, Written,
 };
 use sha2::{Digest as _, Sha256};
 
 use super::layout::Layout;
 use super::pattern::Resemblance;
 use super::placement::NO_KEY;
-use super::report::facts_with_stops;
+use super::stops::{newest_named, newest_version, stop_error};
 use super::upkeep::Upkeep;
 use super::{Cache, IdFormat, IdPage, one_trail};
 use crate::Result;
@@ -39,7 +43,7 @@ use crate::Result;
 /// The most records in a batch, and the most keys that one request deletes.
 const BATCH_RECORDS: usize = 10_000;
 
-/// The [`Store`] of one connector. It reads original records, so the connector must reject
+/// The [`CopySink`] of one connector. It reads original records, so the connector must reject
 /// transforms.
 pub struct InvalidatingSink<C> {
     cache: C,
@@ -60,9 +64,9 @@ impl<C: Cache> InvalidatingSink<C> {
 }
 
 #[async_trait]
-impl<C: Cache> Store for InvalidatingSink<C> {
+impl<C: Cache> CopySink for InvalidatingSink<C> {
     type Reader = TrailReader;
-    type Destination = Invalidator<C>;
+    type Store = Invalidator<C>;
 
     const ERRORS: ErrorCodes = C::ERRORS;
 
@@ -96,7 +100,7 @@ impl<C: Cache> Store for InvalidatingSink<C> {
             reporter,
             selection: self.selection.clone(),
             tables: HashMap::new(),
-            stops: BTreeMap::new(),
+            waiting: BTreeSet::new(),
             ambiguous_keys: BTreeMap::new(),
             epoch: None,
             upkeep: Upkeep::default(),
@@ -110,6 +114,8 @@ impl<C: Cache> Store for InvalidatingSink<C> {
 struct CachedTable {
     layout: Layout,
     ids: Option<IdFormat>,
+    /// The effect of a row if there are no `ids`.
+    keys: AffectedKeys,
 }
 
 /// The keys that a batch has outdated.
@@ -135,6 +141,8 @@ enum AffectedKeys {
     Known,
     /// The record's table needs a sweep.
     Unknown,
+    /// The record's table has been stopped, and the record must wait.
+    Stopped,
 }
 
 /// The writer of an [`InvalidatingSink`].
@@ -146,12 +154,11 @@ pub struct Invalidator<C> {
     selection: Selection,
     /// The version of each table's last row, by its name in the source.
     tables: HashMap<String, CachedTable>,
-    /// The reason for each table whose keys cannot be deleted.
-    stops: BTreeMap<String, String>,
+    /// The tables of which the engine has withheld records since their last sweep.
+    waiting: BTreeSet<String>,
     /// For each prefix, the number of keys that its last sweep has left although they may be rows.
     ambiguous_keys: BTreeMap<String, usize>,
-    /// The epoch of the last sweep of all tables. The worker has `None` instead if a table has
-    /// stopped since.
+    /// The epoch of the last sweep of all tables.
     epoch: Option<String>,
     /// Only its timer is used, to pace the checks of the epoch.
     upkeep: Upkeep,
@@ -187,79 +194,89 @@ impl<C: Cache> Invalidator<C> {
         }
     }
 
-    /// Continues with another version of a table, which stops or resumes it if its template
-    /// requires that.
-    async fn follow_version(
-        &mut self,
-        table: &TableVersion,
-        outdated: &mut Outdated,
-    ) -> Result<()> {
+    /// Returns the reason why the keys of a table's version cannot be deleted.
+    fn refusal_of(&self, version: &TableDescription, all: &[TableDescription]) -> Option<String> {
+        if version.identity.is_dropped {
+            return None;
+        }
+        self.ids_of(&Layout::new(self.copy_name(&version.table), version.clone()), all).err()
+    }
+
+    async fn all_descriptions(&self) -> Result<Vec<TableDescription>> {
+        self.context.table_descriptions(&schema_topic(&self.trail.topic)).await
+    }
+
+    /// Continues with another version of a table, or stops the table at `offset` if its template does
+    /// not fit. If it fits a later version, a sweep replaces the rows of this one.
+    async fn follow_version(&mut self, table: &TableVersion, offset: i64) -> Result<AffectedKeys> {
         let source = table.description.table.clone();
         let layout = Layout::new(self.copy_name(&source), Arc::clone(&table.stored));
-        // The earlier versions are fetched only if the present name has no template.
+        // The other versions are fetched only if the present name has no template that fits.
         let mut ids = self.ids_of(&layout, &[]);
-        if ids == Ok(None) {
-            let all = self.context.table_descriptions(&schema_topic(&self.trail.topic)).await?;
+        let mut keys = AffectedKeys::Known;
+        if !matches!(ids, Ok(Some(_))) {
+            let all = self.all_descriptions().await?;
             ids = self.ids_of(&layout, &all);
-        }
-        match &ids {
-            Err(reason) => {
-                self.stops.insert(source.clone(), reason.clone());
-            }
-            // The changes since the stop have deleted nothing.
-            Ok(_) => {
-                if self.stops.remove(&source).is_some() {
-                    outdated.tables.insert(source.clone());
+            if ids.is_err() {
+                keys = AffectedKeys::Unknown;
+                if let Some(reason) = self.refusal_of(newest_version(&all, &table.stored), &all) {
+                    let error = stop_error(C::REJECTED, &reason);
+                    self.reporter.stop_table(&source, Some(offset), error);
+                    return Ok(AffectedKeys::Stopped);
                 }
             }
         }
-        self.tables.insert(source, CachedTable { layout, ids: ids.ok().flatten() });
-        Ok(())
+        self.tables.insert(source, CachedTable { layout, ids: ids.ok().flatten(), keys });
+        Ok(keys)
     }
 
     /// Adds the keys that a record outdates. If they are unknown, it adds their table, or else all
     /// tables.
-    async fn add_record(&mut self, change: &TableChange, outdated: &mut Outdated) -> Result<()> {
+    async fn add_record(
+        &mut self,
+        change: &TableChange,
+        offset: i64,
+        outdated: &mut Outdated,
+    ) -> Result<AffectedKeys> {
         let keys = match change.event() {
             // The snapshot's end causes the sweep.
             TableEvent::SnapshotBegin => AffectedKeys::Known,
-            TableEvent::Row => self.add_row(change, outdated).await?,
+            TableEvent::Row => self.add_row(change, offset, outdated).await?,
             _ => AffectedKeys::Unknown,
         };
-        if keys == AffectedKeys::Known {
-            return Ok(());
-        }
-
-        match change.table_name() {
-            Some(table) => {
-                outdated.tables.insert(table.to_owned());
+        if keys == AffectedKeys::Unknown {
+            match change.table_name() {
+                Some(table) => _ = outdated.tables.insert(table.to_owned()),
+                None => outdated.has_all_tables = true,
             }
-            None => outdated.has_all_tables = true,
         }
-        Ok(())
+        Ok(keys)
     }
 
     /// Adds the old and the new key of a change.
     async fn add_row(
         &mut self,
         change: &TableChange,
+        offset: i64,
         outdated: &mut Outdated,
     ) -> Result<AffectedKeys> {
         let Some(table) = change.table_of_rows() else {
             return Ok(AffectedKeys::Unknown);
         };
         let source = &table.description.table;
-        if self.tables.get(source).is_none_or(|known| !known.layout.is_of(table)) {
-            Box::pin(self.follow_version(table, outdated)).await?;
+        if self.tables.get(source).is_none_or(|known| !known.layout.is_of(table))
+            && Box::pin(self.follow_version(table, offset)).await? == AffectedKeys::Stopped
+        {
+            return Ok(AffectedKeys::Stopped);
         }
-        let Some(CachedTable { layout, ids }) = self.tables.get(source) else {
+        let Some(CachedTable { layout, ids, keys }) = self.tables.get(source) else {
             return Ok(AffectedKeys::Unknown);
         };
         let Ok(rows) = layout.rows(change) else { return Ok(AffectedKeys::Unknown) };
 
         // A foreign key's action can change the rows of other tables without any record.
         outdated.tables.extend(change.cascaded_tables().into_iter().map(str::to_owned));
-        let Some(ids) = ids else { return Ok(AffectedKeys::Known) };
+        let Some(ids) = ids else { return Ok(*keys) };
         // Such a record only reports foreign key actions. Its own row is not selected.
         if change.is_cascade_only {
             return Ok(AffectedKeys::Known);
@@ -286,7 +303,7 @@ impl<C: Cache> Invalidator<C> {
 
         // Keys can stem from any version of a table, also from one before a rename or a drop.
         let mut formats = Vec::new();
-        let all = self.context.table_descriptions(&schema_topic(&self.trail.topic)).await?;
+        let all = self.all_descriptions().await?;
         for description in &all {
             if (outdated.has_all_tables || outdated.tables.contains(&description.table))
                 && let layout = Layout::new(self.copy_name(&description.table), description.clone())
@@ -336,37 +353,10 @@ impl<C: Cache> Invalidator<C> {
         epoch.push_str(&base16ct::lower::encode_string(&Sha256::digest(rules.as_bytes())));
         if self.epoch.as_ref() != Some(&epoch) {
             self.invalidate(Outdated { has_all_tables: true, ..Outdated::default() }).await?;
-            // The sweep has left a stopped table's keys, so the next task must sweep again.
-            self.save_epoch(self.stops.is_empty().then(|| epoch.clone())).await?;
             self.epoch = Some(epoch);
+            self.save_epoch().await?;
             self.publish_status();
         }
-        Ok(())
-    }
-
-    /// Returns the reason for each table whose template does not fit its newest version.
-    async fn find_stops(&self) -> Result<BTreeMap<String, String>> {
-        let mut stops = BTreeMap::new();
-        let all = self.context.table_descriptions(&schema_topic(&self.trail.topic)).await?;
-        for description in current_versions(&all) {
-            let layout = Layout::new(self.copy_name(&description.table), description.clone());
-            if let Err(reason) = self.ids_of(&layout, &all) {
-                stops.insert(description.table.clone(), reason);
-            }
-        }
-        Ok(stops)
-    }
-
-    /// Ends the stops of the tables that were dropped, renamed or corrected. No row may follow to
-    /// do that.
-    async fn review_stops(&mut self, outdated: &mut Outdated) -> Result<()> {
-        let stops = self.find_stops().await?;
-        for table in self.stops.keys().filter(|table| !stops.contains_key(*table)) {
-            // Rows of the unfit version may still be unread. They must stop the table again.
-            self.tables.remove(table);
-            outdated.tables.insert(table.clone());
-        }
-        self.stops = stops;
         Ok(())
     }
 
@@ -381,14 +371,15 @@ impl<C: Cache> Invalidator<C> {
             status.warn(warning_code::NEEDS_REVIEW, prefix, warning);
         }
 
-        let stops = self.stops.iter().map(|(table, why)| (table.as_str(), why.as_str())).collect();
-        self.reporter.publish(self.rows, facts_with_stops(status, &stops, 0));
+        self.reporter.publish(self.rows, status.into_facts(0));
     }
 
-    /// Stores the epoch in the worker. After `None`, the next task sweeps all tables.
-    async fn save_epoch(&self, epoch: Option<String>) -> Result<()> {
+    /// Stores the epoch in the worker, followed by the waiting tables.
+    async fn save_epoch(&self) -> Result<()> {
         let Some(ledger) = ledger_of(&*self.context) else { return Ok(()) };
-        ledger.edit_rebuilds(&|it: &mut RebuildLedger| it.target_server.clone_from(&epoch)).await?;
+        let parts = self.epoch.iter().chain(&self.waiting).map(String::as_str);
+        let text = Some(Vec::from_iter(parts).join("\0"));
+        ledger.edit_rebuilds(&|it: &mut RebuildLedger| it.target_server.clone_from(&text)).await?;
         Ok(())
     }
 }
@@ -411,19 +402,35 @@ fn ledger_of(context: &dyn SinkContext) -> Option<&dyn RebuildStore> {
 }
 
 #[async_trait]
-impl<C: Cache> Destination for Invalidator<C> {
+impl<C: Cache> TableStore for Invalidator<C> {
     type Item = TrailItem;
+
+    fn abilities(&self) -> Abilities {
+        Abilities { keeps_current_rows: true, ..Abilities::default() }
+    }
 
     async fn recover(&mut self) -> Result<()> {
         if let Some(ledger) = ledger_of(&*self.context) {
             // An edit that changes nothing reads the ledger.
-            self.epoch = ledger.edit_rebuilds(&|_: &mut RebuildLedger| {}).await?.target_server;
+            let stored = ledger.edit_rebuilds(&|_: &mut RebuildLedger| {}).await?.target_server;
+            let mut parts = stored.iter().flat_map(|text| text.split('\0')).map(str::to_owned);
+            self.epoch = parts.next();
+            self.waiting = parts.collect();
         }
-        // A task with a stopped table stores no epoch, and this task must report that table again.
-        if self.epoch.is_none() {
-            self.stops = self.find_stops().await?;
+        let tables = self.waiting.iter().cloned().collect();
+        self.invalidate(Outdated { tables, ..Outdated::default() }).await?;
+
+        // That sweep cannot know the keys of a table without a description, as before its review.
+        let all = self.all_descriptions().await?;
+        self.waiting.retain(|table| all.iter().all(|it| it.table != *table));
+        for version in current_versions(&all) {
+            if let Some(reason) = self.refusal_of(version, &all) {
+                self.reporter.stop_table(&version.table, None, stop_error(C::REJECTED, &reason));
+                self.waiting.insert(version.table.clone());
+            }
         }
-        self.sweep_if_epoch_changed().await
+        self.sweep_if_epoch_changed().await?;
+        self.save_epoch().await
     }
 
     async fn write(
@@ -431,36 +438,51 @@ impl<C: Cache> Destination for Invalidator<C> {
         batch: &mut Vec<Entry<TrailItem>>,
         _round: &mut Round,
     ) -> Result<Written> {
-        let had_stops = !self.stops.is_empty();
         let mut outdated = Outdated::default();
-        for entry in batch.iter() {
+        let mut written = Written::All;
+        for (at, entry) in batch.iter().enumerate() {
             // The worker has skipped a bad record, whose table is unknown.
             outdated.has_all_tables |= entry.follows_skip;
             match &entry.item {
-                Some(Ok(change)) => self.add_record(change, &mut outdated).await?,
+                Some(Ok(change)) => {
+                    let keys = self.add_record(change, entry.record.offset, &mut outdated).await?;
+                    if keys == AffectedKeys::Stopped {
+                        written = Written::Before(at);
+                        break;
+                    }
+                }
                 // An unreadable record may have changed any row. Deleting too much is harmless, so it
                 // is no error.
                 Some(Err(_)) => outdated.has_all_tables = true,
                 None => {}
             }
         }
-
-        // A stopped table's keys are not deleted, so a later task must begin with a full sweep.
-        // That is stored before the offset passes the records.
-        if !had_stops && !self.stops.is_empty() {
-            self.save_epoch(None).await?;
-        }
-        // A schema change may have corrected a stopped table. Each one causes a sweep, so
-        // `needs_sweep` covers them.
-        if outdated.needs_sweep() && !self.stops.is_empty() {
-            self.review_stops(&mut outdated).await?;
-        }
-        self.invalidate(outdated).await.map(|()| Written::All)
+        self.invalidate(outdated).await.map(|()| written)
     }
 
-    async fn commit(&mut self, _round: &Round) -> Result<()> {
+    async fn commit(&mut self, round: &Round) -> Result<()> {
+        // The waiting tables are stored before the offset passes their records.
+        let known = self.waiting.len();
+        self.waiting.extend(round.tables_behind().into_keys());
+        if self.waiting.len() > known {
+            self.save_epoch().await?;
+        }
         self.publish_status();
         Ok(())
+    }
+
+    async fn note_gap(&mut self, table: &str, _round: &mut Round) -> Result<()> {
+        self.invalidate(Outdated { tables: [table.to_owned()].into(), ..Outdated::default() }).await
+    }
+
+    async fn probe(
+        &mut self,
+        table: &str,
+        _entry: Option<&Entry<TrailItem>>,
+    ) -> Result<Option<ConnectorError>> {
+        let all = self.all_descriptions().await?;
+        let reason = newest_named(&all, table).and_then(|newest| self.refusal_of(newest, &all));
+        Ok(reason.map(|reason| stop_error(C::REJECTED, &reason)))
     }
 
     async fn check(&mut self, _round: &mut Round, _traffic: Traffic) -> Result<()> {

@@ -11,7 +11,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use highwater_connector::{SourceReads, schema_topic};
+use highwater_connector::SourceReads;
 use tokio::time::Instant;
 
 use super::writer::KeyedWriter;
@@ -104,7 +104,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
     /// Returns the addresses of the copies whose tables exist. After the loss of the trail, the
     /// state can list others.
     async fn used_places(&mut self) -> Result<Vec<Address>> {
-        let described = self.context.table_descriptions(&schema_topic(&self.trail.topic)).await?;
+        let described = self.all_descriptions().await?;
         let mut existing: BTreeSet<_> = described.iter().map(|it| &it.table).collect();
         for dropped in described.iter().filter(|it| it.identity.is_dropped) {
             existing.remove(&dropped.table);

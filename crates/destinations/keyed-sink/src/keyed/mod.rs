@@ -24,6 +24,7 @@
 //! | Documents | `layout`, `document`, `pending` |
 //! | Batches | `writer`, `postponed` |
 //! | Migrations | `tables`, `renames`, `placement`, `rewrite` |
+//! | Tables that wait | `stops` |
 //! | Removal of rows | `snapshots` |
 //! | Work that no record causes | `upkeep`, `leftovers` |
 //! | `verify` | `inspection`, `compared` |
@@ -50,6 +51,7 @@ mod report;
 mod rewrite;
 mod saved;
 mod snapshots;
+mod stops;
 mod store;
 mod tables;
 mod template;
@@ -67,7 +69,7 @@ use highwater_connector::{
 };
 use highwater_sink_task::copy::CopyEvent;
 use highwater_sink_task::selection::Selection;
-use highwater_sink_task::{Claim, CommitPolicy, ErrorCodes, Reporter, Store, TrailReader};
+use highwater_sink_task::{Claim, CommitPolicy, CopySink, ErrorCodes, Reporter, TrailReader};
 
 pub use self::document::fields_of;
 pub use self::ids::{Alphabet, IdFormat};
@@ -95,7 +97,7 @@ pub const WRITE_MODE: ConfigKey = ConfigKey::new(
 /// The most records in a batch. Unless they are very small, their size ends it first.
 pub const BATCH_RECORDS: usize = 32_000;
 
-/// The [`Store`] of one connector. It reads original records, so the connector must reject
+/// The [`CopySink`] of one connector. It reads original records, so the connector must reject
 /// transforms.
 pub struct KeyedSink<S> {
     connector: String,
@@ -172,9 +174,9 @@ impl<S: KeyedStore> KeyedSink<S> {
 }
 
 #[async_trait]
-impl<S: KeyedStore> Store for KeyedSink<S> {
+impl<S: KeyedStore> CopySink for KeyedSink<S> {
     type Reader = TrailReader;
-    type Destination = KeyedWriter<S>;
+    type Store = KeyedWriter<S>;
 
     const ERRORS: ErrorCodes = S::ERRORS;
 
@@ -227,7 +229,7 @@ impl<S: KeyedStore> Store for KeyedSink<S> {
 
         let applied = self.resume_position(&**context, trail, &mut state).await?;
         state.checkpoint = (&applied).into();
-        // The selection needs to know which data it has left out, and which tables have a copy.
+        // The engine needs to know which data it has left out, and which tables have a copy.
         let omissions = state.omissions.values().cloned().collect();
         let copies = state.tables.values().filter_map(|table| table.id.clone()).collect();
 

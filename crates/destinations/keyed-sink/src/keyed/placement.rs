@@ -5,10 +5,11 @@
 //! table, which the copy must come to match.
 //!
 //! A *container* is an index, or a range of keys. Its *instance* is a text that changes when it is created
-//! again. A copy is *placed* once its state has an instance. The records of a *stopped* table are left out,
-//! while the other tables continue. Applying `LACKS_ROWS` to a copy makes the sink request a snapshot of it.
+//! again. A copy is *placed* once its state has an instance. `stops` lets a table without a place wait.
+//! Applying `LACKS_ROWS` to a copy makes the sink request a snapshot of it.
 
 use highwater_cdc::batch::Gap;
+use highwater_connector::TableDescription;
 use highwater_sink_task::copy::CopyEvent;
 
 use super::layout::Layout;
@@ -19,7 +20,7 @@ use crate::Result;
 pub(super) const NO_KEY: &str = "it has no key; give it a primary key";
 
 /// The copy lacks rows, and so does any snapshot that is running.
-const LACKS_ROWS: CopyEvent = CopyEvent::Gap(Gap::NeedsSnapshot);
+pub(super) const LACKS_ROWS: CopyEvent = CopyEvent::Gap(Gap::NeedsSnapshot);
 
 impl<S: KeyedStore> KeyedWriter<S> {
     /// Makes a copy's address and documents match a layout, or stops its table.
@@ -29,13 +30,15 @@ impl<S: KeyedStore> KeyedWriter<S> {
         // The copy takes the source's name and id of the table. Another id makes it need a snapshot.
         table.identify_as(&next.description);
 
-        let address = match self.available_address(next).await? {
+        let address = match self.available_address(next) {
             Ok(address) => address,
             Err(reason) => {
-                self.stop_table(name, reason);
+                self.note_refusal(name, reason);
                 return Ok(());
             }
         };
+        // Only this table's copy from before a rename can still be at the address.
+        self.remove_where(|it| it.occupies(&address, name)).await?;
         let wanted = Table::new(name.clone(), next.fields.clone(), address);
 
         // The store is asked only for a copy that is new, changed or stopped.
@@ -43,15 +46,12 @@ impl<S: KeyedStore> KeyedWriter<S> {
         if (!is_running || self.placed_copy(name).as_ref() != Some(&wanted))
             && let Opened::Refused(reason) = self.open_container(next, &wanted).await?
         {
-            self.stop_table(name, reason);
+            self.note_refusal(name, reason);
             return Ok(());
         }
 
         let Some(table) = self.state.tables.get_mut(name) else { return Ok(()) };
-        // A table that resumes has missed the records since its stop.
-        if table.stop.take().is_some() {
-            table.state.apply(LACKS_ROWS);
-        }
+        table.stop = None;
 
         // A placed copy needs a rewrite if its documents have other fields than the layout. Any other
         // copy has no documents to rewrite, and becomes placed here.
@@ -63,28 +63,38 @@ impl<S: KeyedStore> KeyedWriter<S> {
         }
     }
 
-    /// Returns a table's address, or the reason to stop the table. The outer error is a failure of the store.
-    async fn available_address(&mut self, next: &Layout) -> Result<Result<Address, String>> {
-        let address = match self.configured_address(next) {
-            Ok(address) => address,
-            Err(reason) => return Ok(Err(reason)),
+    /// Returns the reason why [`Self::place`] would stop a version of a table. It may create the
+    /// version's container, but changes no document.
+    pub(super) async fn refusal_of(
+        &mut self,
+        version: &TableDescription,
+    ) -> Result<Option<String>> {
+        let layout = self.layout_of(version.clone());
+        let wanted = match self.available_address(&layout) {
+            Ok(address) => Table::new(layout.name.clone(), layout.fields.clone(), address),
+            Err(reason) => return Ok(Some(reason)),
         };
-
-        // Another copy may occupy the address. If it has this table's id, it is the copy from before a
-        // rename, and is removed. A copy of any other table stops this one.
-        self.remove_where(|it| {
-            it.occupies(&address, &next.name) && it.has_id_of(&next.description)
+        let opened = match self.inherit_settings(&layout, &wanted).await? {
+            Opened::Ready => self.store.open(&wanted).await?,
+            refused @ Opened::Refused(_) => refused,
+        };
+        Ok(match opened {
+            Opened::Ready => None,
+            Opened::Refused(reason) => Some(reason),
         })
-        .await?;
+    }
 
-        let other = self.state.tables.values().find(|it| it.occupies(&address, &next.name));
-        Ok(match other {
+    /// Returns a table's address, or the reason to stop the table.
+    fn available_address(&self, next: &Layout) -> Result<Address, String> {
+        let address = self.configured_address(next)?;
+        let mut others = self.state.tables.values().filter(|it| !it.has_id_of(&next.description));
+        match others.find(|it| it.occupies(&address, &next.name)) {
             Some(other) => Err(format!(
                 "its rows would mix with those of {}; give it another name with `rename`",
                 other.source
             )),
             None => Ok(address),
-        })
+        }
     }
 
     /// Returns the address that the settings give a table, whether or not another copy has it.
@@ -150,7 +160,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
             Opened::Ready if is_lost => self.record_instance(&copy).await?,
             Opened::Ready => {}
             Opened::Refused(reason) => {
-                self.stop_table(name, reason);
+                self.note_refusal(name, reason);
                 // The copy is no longer placed, so that `place` records the instance once it succeeds.
                 if is_lost && let Some(table) = self.state.tables.get_mut(name) {
                     table.instance = None;
@@ -176,7 +186,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
     pub(super) async fn end_replacement(&mut self, copy: &Table) -> Result<()> {
         self.store.end_replacement(copy).await?;
         if let Opened::Refused(reason) = self.store.open(copy).await? {
-            self.stop_table(&copy.name, reason);
+            self.note_refusal(&copy.name, reason);
         }
         // The replacement exists even if the table stops, so its instance is recorded in both cases.
         self.record_instance(copy).await
@@ -192,16 +202,19 @@ impl<S: KeyedStore> KeyedWriter<S> {
         Ok(())
     }
 
-    fn note_missing_rows(&mut self, name: &str) {
+    pub(super) fn note_missing_rows(&mut self, name: &str) {
         if let Some(table) = self.state.tables.get_mut(name) {
             table.state.apply(LACKS_ROWS);
         }
     }
 
-    /// Leaves out a table's records until [`Self::place`] succeeds. It is then read again.
-    fn stop_table(&mut self, name: &str, reason: String) {
+    /// Records the reason why a copy has no place, until [`Self::place`] or a probe succeeds.
+    fn note_refusal(&mut self, name: &str, reason: String) {
+        // A layer erases the rows of a stopped table, because no later rule would reach them.
+        if self.store.layer().is_some() {
+            self.note_missing_rows(name);
+        }
         if let Some(table) = self.state.tables.get_mut(name) {
-            table.state.apply(LACKS_ROWS);
             table.stop = Some(reason);
         }
     }

@@ -48,21 +48,16 @@ impl<S: KeyedStore> KeyedWriter<S> {
     /// Sends each postponed write again.
     pub(super) async fn retry_postponed(&mut self) -> Result<()> {
         for (name, documents) in std::mem::take(&mut self.postponed.0) {
-            // A stopped or retired copy has a defect, so it is read again before it continues.
-            let table = self.state.tables.get(&name);
-            if table.is_some_and(|it| it.stop.is_none() && !it.is_uncaptured)
-                && let Some(copy) = self.placed_copy(&name)
-            {
-                let writes: Vec<_> = documents.into_iter().map(|(id, it)| (id, Some(it))).collect();
-                self.write_documents(&copy, Space::Rows, &writes).await?;
-                // The target has recovered, so the read for the abandoned writes need not wait.
-                if self.postponed.0.get(&name).is_none_or(BTreeMap::is_empty)
-                    && let Some(table) = self.state.tables.get(&name)
-                    && !writes.is_empty()
-                {
-                    self.upkeep.rereads.end_pause(&table.source);
-                }
+            // A retired copy has a defect, so it is read again before it continues.
+            let table = self.state.tables.get(&name).filter(|it| !it.is_uncaptured);
+            let Some(table) = table.filter(|it| it.is_placed()) else { continue };
+            if table.stop.is_some() {
+                self.postponed.0.insert(name, documents);
+                continue;
             }
+            let copy = table.copy.clone();
+            let writes: Vec<_> = documents.into_iter().map(|(id, it)| (id, Some(it))).collect();
+            self.write_documents(&copy, Space::Rows, &writes).await?;
         }
         Ok(())
     }

@@ -1,9 +1,9 @@
 //! Publishes the warnings that follow from the committed state.
 //!
-//! A *fact* is a named text in a task's status. A table is *stopped* while the sink leaves out its records. It
-//! is *uncaptured* if the source no longer reads it, and *departed* if it has left the sink's selection. The
-//! copies of those two are not updated, so their defects cause no warning. A *layer* is a store that writes
-//! joined documents to another store, and has warnings of its own.
+//! A *fact* is a named text in a task's status. The engine reports the tables that are stopped. A table is
+//! *uncaptured* if the source no longer reads it, and *departed* if it has left the sink's selection. The
+//! copies of all three are not updated, so their defects cause no warning. A *layer* is a store that writes
+//! joined documents to another store, and has warnings and stops of its own.
 
 use std::collections::BTreeMap;
 
@@ -17,20 +17,18 @@ use serde_json::json;
 
 use super::KeyedStore;
 use super::saved::CopiedTable;
+use super::stops::STOP_REMEDY;
 use super::writer::KeyedWriter;
 
-const STOP_REMEDY: &str =
-    "once the cause is fixed, the table resumes by itself; or leave it out with `exclude_tables`";
-
-/// The reason of each stopped table, by its name in the source.
-pub(super) type Stops<'a> = BTreeMap<&'a str, &'a str>;
+/// The reason of each table whose documents a layer has stopped, by its name in the source.
+type Stops<'a> = BTreeMap<&'a str, &'a str>;
 
 fn stop_text(table: &str, reason: &str) -> String {
     format!("table {table} is stopped: {reason}")
 }
 
 /// Returns the facts of a status, with those of the stopped tables.
-pub(super) fn facts_with_stops<'a>(
+fn facts_with_stops<'a>(
     mut status: CopyStatus<'a>,
     stops: &Stops<'a>,
     swept_rows: u64,
@@ -59,15 +57,17 @@ impl<S: KeyedStore> KeyedWriter<S> {
         let layer = self.store.layer().map(|layer| layer.status()).unwrap_or_default();
         let departed = self.reporter.departed_tables();
         let mut status = CopyStatus::default();
-        let mut stops = Stops::new();
+        let mut stops: Stops<'_> =
+            layer.stops.iter().map(|(table, reason)| (table.as_str(), reason.as_str())).collect();
         let mut cascades = Vec::new();
         for (name, table) in &self.committed.tables {
             let source = table.source.as_str();
             if table.is_uncaptured || departed.contains(source) {
                 continue;
             }
-            if let Some(reason) = &table.stop {
-                stops.insert(source, reason.as_str());
+            if table.stop.is_some() {
+                stops.remove(source);
+                status.add_incomplete(source);
                 continue;
             }
 
@@ -85,9 +85,6 @@ impl<S: KeyedStore> KeyedWriter<S> {
 
         layer.copies.iter().for_each(|copy| self.add_differing_rows(copy, &mut status));
         layer.waiting.iter().for_each(|table| status.add_incomplete(table));
-        for (table, reason) in &layer.stops {
-            stops.entry(table).or_insert(reason);
-        }
         for (table, warning) in &layer.reviews {
             status.warn(warning_code::NEEDS_REVIEW, table, warning.clone());
         }

@@ -168,7 +168,8 @@ impl<S: KeyedStore> KeyedWriter<S> {
 
         // The documents stay until the snapshot replaces them, with two exceptions. A retyped field
         // needs a new container. A table that is not read would keep a column that is now excluded.
-        if rewrite.loses_values() || table.stop.is_some() || table.is_uncaptured {
+        let is_waiting = table.stop.is_some() || self.upkeep.held.contains(&table.source);
+        if rewrite.loses_values() || is_waiting || table.is_uncaptured {
             self.truncate(name).await?;
         }
         Ok(())

@@ -29,7 +29,7 @@ pub struct SavedState {
     pub owner: String,
     /// The position from which a restart continues.
     pub checkpoint: StoredCheckpoint,
-    /// The data that the sink's selection has left out, by table id.
+    /// The data that the sink's selection has left out, and the positions of the tables that wait.
     pub omissions: BTreeMap<String, String>,
     /// The copies, by their own names.
     pub tables: BTreeMap<String, CopiedTable>,
@@ -104,7 +104,7 @@ pub struct CopiedTable {
     pub state: CopyState,
     /// The store's instance of the copy. `None` until the store has accepted the table.
     pub instance: Option<String>,
-    /// The reason why the table's records are left out. The copy keeps its last working form.
+    /// The reason why the table has no place in the store. The copy keeps its last working form.
     pub stop: Option<String>,
     /// The rows that the store has not accepted.
     pub rejected: RejectedRows,

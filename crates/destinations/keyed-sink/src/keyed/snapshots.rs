@@ -2,8 +2,7 @@
 //!
 //! A snapshot begins by copying the table's ids to [`Space::Unconfirmed`]. Each write removes its
 //! id there, and the end deletes the remaining rows. That needs neither memory nor a mark in each
-//! row, and costs nothing in a first copy. The marks of a stopped table, whose rows the sink leaves
-//! out, never reach this module. A stop also makes a running snapshot count as having lost records.
+//! row, and costs nothing in a first copy.
 //!
 //! Before that deletion, the *guard on removals* reviews its size. If the guard objects, the rows
 //! are *kept* and reported. A *layer* is a store that joins the rows to documents, and must know of
@@ -103,11 +102,10 @@ impl<S: KeyedStore> KeyedWriter<S> {
     /// longer `is_reading`, and deletes nothing.
     pub(super) async fn end_snapshot(&mut self, name: &str, mark: &LogRecord) -> Result<()> {
         let Some(table) = self.state.tables.get(name).cloned() else { return Ok(()) };
-        if table.state.is_reading() {
-            self.upkeep.rereads.note_read(&table.source);
-            if let Some(layer) = self.store.layer() {
-                layer.note_read(&table, mark);
-            }
+        if table.state.is_reading()
+            && let Some(layer) = self.store.layer()
+        {
+            layer.note_read(&table, mark);
         }
 
         let mut kept = None;

@@ -18,8 +18,9 @@ use highwater_sink_task::copy::{CopyEvent, Defect};
 
 use super::KeyedStore;
 use super::layout::Layout;
+use super::placement::LACKS_ROWS;
 use super::saved::CopiedTable;
-use super::writer::KeyedWriter;
+use super::writer::{ApplyError, KeyedWriter};
 use crate::Result;
 
 pub(super) const REPLACED: CopyEvent = CopyEvent::Damaged(Defect::Replaced);
@@ -72,8 +73,11 @@ impl<S: KeyedStore> KeyedWriter<S> {
     }
 
     /// Creates or updates the copy that a mark affects, and returns its name. Returns `None` if the
-    /// mark must be ignored, as for a stopped table.
-    pub(super) async fn copy_of_mark(&mut self, mark: &TableChange) -> Result<Option<String>> {
+    /// mark must be ignored.
+    pub(super) async fn copy_of_mark(
+        &mut self,
+        mark: &TableChange,
+    ) -> Result<Option<String>, ApplyError> {
         let Some(source) = mark.table_name() else { return Ok(None) };
         let kind = mark.event();
         let description =
@@ -101,12 +105,31 @@ impl<S: KeyedStore> KeyedWriter<S> {
             if self.should_follow_mark(kind, layout) {
                 self.follow(layout).await?;
             }
+            self.require_place(source, layout).await?;
         } else if matches!(kind, TableEvent::Gap(_)) {
             self.register_undescribed(source);
         }
 
-        let mut copies = self.state.tables.iter().filter(|(_, it)| it.stop.is_none());
-        Ok(copies.find(|(_, it)| it.source == source).map(|(name, _)| name.clone()))
+        let copy = self.state.tables.values_mut().find(|it| it.source == source);
+        let Some(table) = copy else { return Ok(None) };
+        if table.stop.is_some() {
+            table.state.apply(LACKS_ROWS);
+            return Ok(None);
+        }
+        Ok(Some(table.copy.name.clone()))
+    }
+
+    /// Fails if a record of the table `source` must wait. A copy that is still stopped afterwards
+    /// leaves the record out, because its version is superseded.
+    pub(super) async fn require_place(
+        &mut self,
+        source: &str,
+        layout: &Layout,
+    ) -> Result<(), ApplyError> {
+        match self.reason_to_wait(&layout.name, &layout.description).await? {
+            Some(reason) => Err(ApplyError::Stopped { table: source.to_owned(), reason }),
+            None => Ok(()),
+        }
     }
 
     /// Returns true if a copy must follow the version that a mark names, which can be outdated.
@@ -149,13 +172,13 @@ impl<S: KeyedStore> KeyedWriter<S> {
     }
 
     /// Applies a `ddl` record.
-    pub(super) async fn alter(&mut self, change: &SchemaChange) -> Result<()> {
+    pub(super) async fn alter(&mut self, change: &SchemaChange) -> Result<(), ApplyError> {
         self.note_removed_partition(change);
         if change.columns.is_empty() {
             // A change without columns is that of a partition whose rows arrive under the name of
             // its root. It needs no copy of its own, so one that it had as a separate table is removed.
             let id = &change.table_id;
-            return self.remove_where(|it| id.is_some() && it.id == *id).await;
+            return Ok(self.remove_where(|it| id.is_some() && it.id == *id).await?);
         }
 
         let stored = self.descriptions.after(&*self.context, &self.trail.topic, change).await?;
@@ -166,11 +189,12 @@ impl<S: KeyedStore> KeyedWriter<S> {
             if description.identity.is_rebuilt || change.is_displaced {
                 return Ok(());
             }
-            return self.remove_where(|it| it.had_name(&change.table, change)).await;
+            return Ok(self.remove_where(|it| it.had_name(&change.table, change)).await?);
         }
 
         let layout = self.layout_of(description);
         self.follow(&layout).await?;
+        self.require_place(&change.table, &layout).await?;
         for action in &change.actions {
             if let SchemaAction::TableRenamed { from } = action {
                 self.retire_copy_of(from, change).await?;

@@ -1,17 +1,12 @@
-//! The work that no record causes: noticing a lost state or copy, retrying stopped tables and
-//! postponed writes, hiding excluded columns, and requesting reads.
-//!
-//! A *read* is a snapshot of one table, which repairs its copy's defect. No read is requested for a
-//! table that is *stopped*, whose records the sink leaves out; *uncaptured*, which the source no
-//! longer reads; or *departed*, which has left the sink's selection.
+//! The work that no record causes: noticing a lost state or copy, retrying postponed writes, and
+//! hiding excluded columns.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use highwater_cdc::schema::is_excluded;
-use highwater_connector::{TableDescription, schema_topic};
+use highwater_connector::TableDescription;
 use highwater_sink_task::Traffic;
-use highwater_sink_task::copy::{Defect, Rereads};
 use tokio::time::Instant;
 
 use super::KeyedStore;
@@ -24,7 +19,8 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// One task's timer for this work, and the progress that it keeps between runs.
 pub(super) struct Upkeep {
     due: Instant,
-    pub(super) rereads: Rereads,
+    /// The source's names of the tables whose records wait in the trail.
+    pub(super) held: BTreeSet<String>,
     pub(super) leftovers: Leftovers,
 }
 
@@ -32,7 +28,7 @@ impl Default for Upkeep {
     fn default() -> Self {
         Self {
             due: Instant::now() + INTERVAL,
-            rereads: Rereads::default(),
+            held: BTreeSet::new(),
             leftovers: Leftovers::default(),
         }
     }
@@ -66,9 +62,6 @@ impl<S: KeyedStore> KeyedWriter<S> {
                 self.reopen(name).await?;
             }
         }
-        // Without a cached layout, the next row of a stopped table tries to place it again.
-        let tables = &self.state.tables;
-        self.layouts.retain(|_, it| tables.get(&it.name).is_some_and(|it| it.stop.is_none()));
 
         // The newest descriptions apply only at the end of the trail. Unread records can have
         // earlier columns.
@@ -76,7 +69,6 @@ impl<S: KeyedStore> KeyedWriter<S> {
             self.follow_newest_versions(&names).await?;
         }
         self.retry_postponed().await?;
-        self.request_reads().await?;
         self.review_leftovers().await
     }
 
@@ -87,9 +79,9 @@ impl<S: KeyedStore> KeyedWriter<S> {
         has_work || self.state.to_json() != self.committed.to_json()
     }
 
-    /// Removes the tables and columns that have gone without a record, and retries stopped tables.
+    /// Removes the tables and columns that have gone without a record.
     async fn follow_newest_versions(&mut self, names: &[String]) -> Result<()> {
-        let mut all = self.context.table_descriptions(&schema_topic(&self.trail.topic)).await?;
+        let mut all = self.all_descriptions().await?;
         all.sort_by_key(|description| description.identity.revision);
         let newest: BTreeMap<_, _> =
             all.iter().filter_map(|it| Some((it.identity.id.as_ref()?, it))).collect();
@@ -103,8 +95,8 @@ impl<S: KeyedStore> KeyedWriter<S> {
         Ok(())
     }
 
-    /// Applies the newest description of one copy's table: removes a dropped table, removes the
-    /// columns that are now excluded, and retries a stopped table.
+    /// Applies the newest description of one copy's table: removes a dropped table, and the
+    /// columns that are now excluded. That includes a table that waits.
     async fn follow_newest(&mut self, name: &str, newest: &TableDescription) -> Result<()> {
         let Some(table) = self.state.tables.get_mut(name) else { return Ok(()) };
         // A rebuilt or displaced table has a successor of the same name, which takes over the
@@ -117,57 +109,11 @@ impl<S: KeyedStore> KeyedWriter<S> {
             return self.remove_where(|it| it.copy.name == name).await;
         }
 
-        // No row may arrive to resume a stopped table, so it is tried with its newest columns.
-        let should_retry = table.stop.is_some()
-            && table.source == newest.table
-            && !newest.identity.is_dropped
-            && !newest.columns.is_empty()
-            && !self.reporter.departed_tables().contains(&table.source);
-
         if let Some(rewrite) = table.remove_columns(|column| is_excluded(&newest.identity, column))
         {
             self.forget_layouts(name);
             self.rewrite(name, &rewrite).await?;
         }
-        if should_retry {
-            let layout = self.layout_of(newest.clone());
-            self.follow(&layout).await?;
-        }
-        Ok(())
-    }
-
-    /// Requests the reads that repair copies.
-    async fn request_reads(&mut self) -> Result<()> {
-        let departed = self.reporter.departed_tables();
-        let mut wanted = BTreeMap::new();
-        for table in self.committed.tables.values() {
-            // A skipped change needs an operator, because a read would meet the same cause.
-            if let Some(defect) = table.state.defect()
-                && defect != Defect::SkippedChange
-                && table.stop.is_none()
-                && !table.is_uncaptured
-                && !departed.contains(&table.source)
-            {
-                wanted.insert(table.source.clone(), defect);
-            }
-        }
-        // A store that joins rows to documents can need the read of a table that has no defect.
-        for table in self.store.layer().map(|layer| layer.awaited_tables()).unwrap_or_default() {
-            wanted.entry(table).or_insert(Defect::Replaced);
-        }
-
-        let next_offset = self.committed.checkpoint.next_offset.unwrap_or(0);
-        let rereads = &mut self.upkeep.rereads;
-        let uncaptured =
-            rereads.request(&*self.context, &self.trail.topic, next_offset, &wanted).await?;
-        for table in self.state.tables.values_mut() {
-            table.is_uncaptured |= uncaptured.contains(&table.source);
-        }
-        if let Some(layer) = self.store.layer() {
-            layer.note_uncaptured(&uncaptured);
-        }
-        // Without a cached layout, the table's next row marks it as captured again.
-        self.layouts.retain(|source, _| !uncaptured.contains(source));
         Ok(())
     }
 }

@@ -9,7 +9,7 @@
 //! which a later snapshot repairs. The other modules of `keyed` add the methods for migrations and
 //! snapshots.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -18,28 +18,32 @@ use highwater_cdc::batch::{Descriptions, Gap, TableChange, TableEvent};
 use highwater_cdc::decode::Operation;
 use highwater_connector::remedy::Action;
 use highwater_connector::{
-    ConnectorError, ErrorKind, Generation, LogRecord, SinkContext, SinkRecord, TopicPartition,
-    advice,
+    ConnectorError, ErrorKind, Generation, LogRecord, SinkContext, SinkRecord, TableKey,
+    TopicPartition, advice,
 };
 use highwater_sink_task::copy::{CopyEvent, Defect};
 use highwater_sink_task::selection::Selection;
 use highwater_sink_task::{
-    Destination, Entry, Reporter, Round, Traffic, TrailItem, Written, rebuilds_of,
+    Abilities, Entry, Reporter, Round, TableStore, Traffic, TrailItem, Written, rebuilds_of,
 };
 
 use super::document::{key_label, without};
 use super::layout::Layout;
 use super::pending::{Finished, PendingRow, PendingWrites};
+use super::placement::LACKS_ROWS;
 use super::postponed::{OUTDATED_ROW, PostponedWrites};
 use super::saved::SavedState;
+use super::stops::stop_error;
 use super::upkeep::Upkeep;
 use super::{KeyedStore, Space, Table, Write};
 use crate::Result;
 
 /// The reason why a record was not applied.
-enum ApplyError {
+pub(super) enum ApplyError {
     /// The record is bad, for this reason, and has changed no row.
     BadRecord(String),
+    /// The record must wait, because its table has no place in the store.
+    Stopped { table: String, reason: String },
     /// The store or the log has failed, possibly for the changes of many records.
     Failed(ConnectorError),
 }
@@ -65,6 +69,8 @@ pub struct KeyedWriter<S> {
     pub(super) descriptions: Descriptions,
     /// The layout that each copy is known to follow, by the table's name in the source.
     pub(super) layouts: HashMap<String, Arc<Layout>>,
+    /// The refused versions whose records are left out, because a later version has a place.
+    pub(super) superseded: HashSet<TableKey>,
     pub(super) upkeep: Upkeep,
     pub(super) postponed: PostponedWrites,
     /// The rows that the ends of snapshots have deleted in this task.
@@ -102,6 +108,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
             selection,
             descriptions: Descriptions::default(),
             layouts: HashMap::new(),
+            superseded: HashSet::new(),
             upkeep: Upkeep::default(),
             postponed: PostponedWrites::default(),
             swept_rows: 0,
@@ -116,6 +123,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
     async fn apply(&mut self, record: &LogRecord, change: &TableChange) -> Result<(), ApplyError> {
         if self.generation.replace(change.generation()) != Some(change.generation()) {
             self.descriptions = Descriptions::default();
+            self.superseded.clear();
         }
         if change.event() != TableEvent::Row {
             return Box::pin(self.apply_mark(record, change)).await;
@@ -129,6 +137,10 @@ impl<S: KeyedStore> KeyedWriter<S> {
         let Some(layout) = self.layout_of_row(change).await? else {
             return Err(ApplyError::BadRecord("it has no row of a described table".to_owned()));
         };
+        if self.state.tables.get(&layout.name).is_some_and(|table| table.stop.is_some()) {
+            Box::pin(self.require_place(&layout.description.table, &layout)).await?;
+            self.note_missing_rows(&layout.name);
+        }
         self.add_change(record.offset, change, &layout).map_err(|reason| {
             ApplyError::BadRecord(format!("in {}, {reason}", layout.description.table))
         })
@@ -151,7 +163,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
             return Ok(());
         }
 
-        // There is no copy for a stopped or unknown table, or for the marks of a former name.
+        // There is no copy for a superseded version, an unknown table, or a former name.
         match (mark.event(), self.copy_of_mark(mark).await?) {
             (TableEvent::Gap(gap), _) => self.state.note(mark.table_name(), &CopyEvent::Gap(gap)),
             (TableEvent::Truncate, Some(name)) => self.truncate(&name).await?,
@@ -377,8 +389,12 @@ impl<S: KeyedStore> KeyedWriter<S> {
 }
 
 #[async_trait]
-impl<S: KeyedStore> Destination for KeyedWriter<S> {
+impl<S: KeyedStore> TableStore for KeyedWriter<S> {
     type Item = TrailItem;
+
+    fn abilities(&self) -> Abilities {
+        Abilities { keeps_current_rows: true, ..Abilities::default() }
+    }
 
     async fn recover(&mut self) -> Result<()> {
         self.note_lost_postponed();
@@ -410,6 +426,12 @@ impl<S: KeyedStore> Destination for KeyedWriter<S> {
                     Ok(()) => continue,
                     Err(ApplyError::Failed(error)) => return Err(error),
                     Err(ApplyError::BadRecord(reason)) => reason,
+                    Err(ApplyError::Stopped { table, reason }) => {
+                        self.flush().await?;
+                        let error = stop_error(S::REJECTED, &reason);
+                        self.reporter.stop_table(&table, Some(entry.record.offset), error);
+                        return Ok(Written::Before(at));
+                    }
                 },
             };
             if let Err(error) = self.skip(entry, &reason).await {
@@ -422,7 +444,7 @@ impl<S: KeyedStore> Destination for KeyedWriter<S> {
     }
 
     async fn commit(&mut self, round: &Round) -> Result<()> {
-        // The notes on what the selection has left out are stored with the checkpoint.
+        // The notes on what the copies lack are stored with the checkpoint.
         for (id, omission) in round.omissions() {
             match omission {
                 Some(text) => self.state.omissions.insert(id, text),
@@ -435,12 +457,62 @@ impl<S: KeyedStore> Destination for KeyedWriter<S> {
         self.save().await
     }
 
+    async fn note_gap(&mut self, table: &str, _round: &mut Round) -> Result<()> {
+        self.register_undescribed(table);
+        self.state.note(Some(table), &LACKS_ROWS);
+        Ok(())
+    }
+
+    async fn probe(
+        &mut self,
+        table: &str,
+        _entry: Option<&Entry<TrailItem>>,
+    ) -> Result<Option<ConnectorError>> {
+        self.probe_table(table).await
+    }
+
+    async fn wanted_reads(&mut self) -> Result<BTreeMap<String, Defect>> {
+        let mut wanted = BTreeMap::new();
+        for table in self.committed.tables.values() {
+            // A skipped change needs an operator, because a read would meet the same cause.
+            if let Some(defect) = table.state.defect()
+                && defect != Defect::SkippedChange
+                && table.stop.is_none()
+                && !table.is_uncaptured
+            {
+                wanted.insert(table.source.clone(), defect);
+            }
+        }
+        // A store that joins rows to documents can need the read of a table that has no defect.
+        for table in self.store.layer().map(|layer| layer.awaited_tables()).unwrap_or_default() {
+            wanted.entry(table).or_insert(Defect::Replaced);
+        }
+        Ok(wanted)
+    }
+
+    async fn note_uncaptured(&mut self, tables: &[String], _round: &mut Round) -> Result<()> {
+        for table in self.state.tables.values_mut() {
+            table.is_uncaptured |= tables.contains(&table.source);
+        }
+        if let Some(layer) = self.store.layer() {
+            layer.note_uncaptured(tables);
+        }
+        // Without a cached layout, the table's next row marks it as captured again.
+        self.layouts.retain(|source, _| !tables.contains(source));
+        Ok(())
+    }
+
     async fn check(&mut self, round: &mut Round, traffic: Traffic) -> Result<()> {
         // Upkeep can commit, which must not split a source transaction.
-        if round.is_open() || !self.upkeep.is_due() {
+        if round.is_open() {
+            return Ok(());
+        }
+        self.stop_tables_without_records(round);
+        if !self.upkeep.is_due() {
             return Ok(());
         }
 
+        self.upkeep.held = round.held_tables();
         self.run_upkeep(traffic).await?;
         if self.needs_commit() {
             round.commit(self).await?;

@@ -14,7 +14,7 @@ use highwater_connector::{
 use highwater_net::tls::ClientTls;
 use highwater_pipeline_traits::host::Host;
 use highwater_pipeline_traits::kind::{Form, Settings};
-use highwater_sink_task::ApplyTask;
+use highwater_sink_task::CopyTask;
 use highwater_sink_task::selection::Selection;
 
 use crate::Result;
@@ -136,7 +136,7 @@ pub fn copy_task(
     store: impl KeyedStore,
     selection: Selection,
 ) -> Box<dyn SinkTask> {
-    Box::new(ApplyTask::new(KeyedSink::new(config.connector(), store).with_selection(selection)))
+    Box::new(CopyTask::new(KeyedSink::new(config.connector(), store).with_selection(selection)))
 }
 
 /// The names and settings of a [`StoreKind`].

@@ -59,17 +59,22 @@ async fn the_guard_keeps_rows_that_only_the_copy_has() {
 
 #[tokio::test(start_paused = true)]
 async fn a_column_that_is_excluded_without_a_record_leaves_the_store() {
-    let mut pipeline = Pipeline::new();
-    pipeline.snapshot(&[json!({ "id": "1", "a": "secret", "b": "public" })]);
-    pipeline.settle().await;
+    for is_stopped in [false, true] {
+        let mut pipeline = Pipeline::new();
+        pipeline.snapshot(&[json!({ "id": "1", "a": "secret", "b": "public" })]);
+        if is_stopped {
+            pipeline.migrate(|table| table.columns[0].key = false);
+        }
+        pipeline.settle().await;
 
-    pipeline.describe(|table| {
-        let column = table.columns.remove(1);
-        let hidden = json!({ "id": column.id, "name": column.name, "is_excluded": true });
-        table.identity.hidden.push(serde_json::from_value::<HiddenColumn>(hidden).unwrap());
-    });
-    pipeline.idle().await;
-    assert_eq!(pipeline.rows("s.t"), [json!({ "id": "1", "b": "public" })]);
+        pipeline.describe(|table| {
+            let column = table.columns.remove(1);
+            let hidden = json!({ "id": column.id, "name": column.name, "is_excluded": true });
+            table.identity.hidden.push(serde_json::from_value::<HiddenColumn>(hidden).unwrap());
+        });
+        pipeline.idle().await;
+        assert_eq!(pipeline.rows("s.t"), [json!({ "id": "1", "b": "public" })]);
+    }
 }
 
 #[tokio::test(start_paused = true)]

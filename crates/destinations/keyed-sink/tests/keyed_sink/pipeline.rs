@@ -9,7 +9,7 @@ use highwater_connector::{
     TableDescription, TableIdentity, TopicPartition,
 };
 use highwater_keyed_sink::keyed::{InvalidatingSink, KeyedSink, Space};
-use highwater_sink_task::ApplyTask;
+use highwater_sink_task::CopyTask;
 use highwater_sink_task::selection::Selection;
 use serde_json::{Value, json};
 use tokio::time::sleep;
@@ -145,17 +145,20 @@ impl Pipeline {
     /// Lets the sink do the work of an idle one.
     pub(crate) async fn idle(&mut self) {
         self.settle().await;
-        sleep(Duration::from_secs(12)).await;
-        self.settle().await;
+        // A table that resumes needs the worker in between, to read the trail again.
+        for _ in 0..4 {
+            sleep(Duration::from_secs(3)).await;
+            self.settle().await;
+        }
     }
 
     fn new_task(&self) -> Box<dyn SinkTask> {
         let store = self.store.clone();
         if self.only_invalidates {
             let sink = InvalidatingSink::new(store).with_selection(self.selection.clone());
-            return Box::new(ApplyTask::new(sink));
+            return Box::new(CopyTask::new(sink));
         }
-        Box::new(ApplyTask::new(
+        Box::new(CopyTask::new(
             KeyedSink::new("copy", store).with_selection(self.selection.clone()),
         ))
     }
@@ -170,6 +173,10 @@ impl Pipeline {
         }
 
         let task = self.task.as_mut().unwrap();
+        if task.needs_reopening() {
+            *self.worker.position.lock() = self.confirmed;
+            task.open(&[(partition(), self.confirmed)].into()).await?;
+        }
         let position = *self.worker.position.lock() as usize;
         let records: Vec<_> = self.trail[position..].iter().cloned().map(SinkRecord::raw).collect();
         if !records.is_empty() {
@@ -180,6 +187,9 @@ impl Pipeline {
         sleep(Duration::from_millis(10)).await;
         if let Some(SinkFailure::Failed(error)) = task.trouble() {
             return Err(error);
+        }
+        if task.needs_reopening() {
+            return Ok(false);
         }
         let end = [(partition(), self.trail.len() as i64)].into();
         // An invalidation has no checkpoint, so a new task confirms nothing before its first record.

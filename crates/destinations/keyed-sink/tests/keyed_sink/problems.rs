@@ -148,7 +148,7 @@ async fn a_table_stops_without_its_key_and_is_read_again_with_it() {
     pipeline.migrate(|table| table.columns[0].key = false);
     pipeline.append("c", &Null, &json!({ "id": "2" }));
     pipeline.idle().await;
-    assert!(pipeline.fact("warnings").unwrap().contains("table s.t is stopped: it has no key"));
+    assert!(pipeline.fact("table_failure").unwrap().contains("it has no key"));
     assert_eq!(pipeline.rows("s.t").len(), 1);
     assert!(pipeline.worker.repairs.lock().is_empty());
 
@@ -159,13 +159,74 @@ async fn a_table_stops_without_its_key_and_is_read_again_with_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_refused_table_resumes_without_a_record() {
+async fn a_key_that_returns_before_any_row_needs_no_read() {
+    let mut pipeline = Pipeline::new();
+    pipeline.snapshot(&[json!({ "id": "1" })]);
+    pipeline.migrate(|table| table.columns[0].key = false);
+    pipeline.idle().await;
+
+    pipeline.task = None;
+    pipeline.migrate(|table| table.columns[0].key = true);
+    pipeline.append("c", &Null, &json!({ "id": "2" }));
+    pipeline.idle().await;
+    assert_eq!(pipeline.rows("s.t").len(), 2);
+    assert_eq!(pipeline.fact("warnings"), None);
+    assert!(pipeline.worker.repairs.lock().is_empty());
+}
+
+/// Returns a pipeline whose store has refused the table, which has had a snapshot and two changes.
+async fn with_refused_table() -> Pipeline {
     let mut pipeline = Pipeline::new();
     pipeline.store.server().refusal = Some("the index is foreign".to_owned());
-    pipeline.snapshot(&[json!({ "id": "1" })]);
+    pipeline.snapshot(&[json!({ "id": "1", "a": "old" }), json!({ "id": "2" })]);
+    pipeline.append("u", &Null, &json!({ "id": "1", "a": "new", "b": null }));
+    pipeline.append("d", &json!({ "id": "2" }), &Null);
     pipeline.idle().await;
     assert!(pipeline.fact("table_failure").unwrap().contains("the index is foreign"));
     assert!(pipeline.rows("s.t").is_empty());
+    pipeline
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_table_continues_from_its_position() {
+    for is_restarted in [false, true] {
+        let mut pipeline = with_refused_table().await;
+        if is_restarted {
+            pipeline.task = None;
+        }
+        pipeline.store.server().refusal = None;
+        pipeline.idle().await;
+
+        assert_eq!(pipeline.ids_and_values("a"), json!([["1", "new"]]));
+        assert_eq!(pipeline.fact("warnings"), None);
+        assert!(pipeline.worker.repairs.lock().is_empty());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_table_whose_waiting_records_have_expired_is_read_again() {
+    let mut pipeline = with_refused_table().await;
+    *pipeline.worker.first_offset.lock() = 2;
+    pipeline.store.server().refusal = None;
+    pipeline.idle().await;
+    pipeline.idle().await;
+    assert_eq!(pipeline.worker.repairs.lock().first().unwrap(), "s.t");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_without_a_position_ends_with_a_read() {
+    let mut pipeline = with_refused_table().await;
+    pipeline.task = None;
+    // Release 0.6.0 stored a defect instead.
+    let stored = pipeline.store.server().contents.state.clone().unwrap();
+    let mut state: serde_json::Value = stored.parse().unwrap();
+    state["omissions"] = json!({});
+    state["tables"]["s.t"]["state"]["defect"] = "replaced".into();
+    pipeline.store.server().contents.state = Some(state.to_string());
+
+    pipeline.idle().await;
+    assert_eq!(pipeline.fact("tables_stopped").as_deref(), Some("s.t"));
+    assert!(pipeline.worker.repairs.lock().is_empty());
 
     pipeline.store.server().refusal = None;
     pipeline.idle().await;

@@ -48,8 +48,16 @@ impl SinkContext for Worker {
     }
 
     // A record's timestamp is its offset.
-    async fn record_time(&self, _: &TopicPartition, from: i64) -> Result<Option<i64>> {
+    async fn record_time(&self, at: &TopicPartition, from: i64) -> Result<Option<i64>> {
+        // A test can change a description at any time.
+        if at.topic.ends_with(".schema") {
+            return Ok(Some(from));
+        }
         Ok(Some(from.max(*self.first_offset.lock())))
+    }
+
+    async fn first_offset(&self, _: &TopicPartition) -> Result<i64> {
+        Ok(*self.first_offset.lock())
     }
 
     fn removal_evidence(&self) -> Option<&dyn RemovalEvidence> {

@@ -9,7 +9,7 @@ use highwater_keyed_sink::keyed::KeyedSink;
 use highwater_keyed_sink::kind::{Access, StoreKind as _};
 use highwater_meilisearch::MeilisearchKind;
 use highwater_sink_conformance::{self as conformance, Scenario, Subject};
-use highwater_sink_task::Store;
+use highwater_sink_task::CopySink;
 use highwater_testkit::SearchServer;
 use serde_json::Value;
 
@@ -32,7 +32,7 @@ impl Subject for Server {
         }
     }
 
-    fn store(&self) -> impl Store {
+    fn store(&self) -> impl CopySink {
         let config = Config::default().with("name", "copy").with("meilisearch.indexes", "{table}");
         let access = Access {
             host: "127.0.0.1".to_owned(),

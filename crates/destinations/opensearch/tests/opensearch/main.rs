@@ -9,7 +9,7 @@ use highwater_keyed_sink::keyed::KeyedSink;
 use highwater_keyed_sink::kind::{Access, StoreKind as _};
 use highwater_opensearch::OpenSearchKind;
 use highwater_sink_conformance::{self as conformance, Scenario, Subject};
-use highwater_sink_task::Store;
+use highwater_sink_task::CopySink;
 use highwater_testkit::SearchServer;
 use serde_json::Value;
 
@@ -20,7 +20,7 @@ impl Subject for Server {
         self.0.call("DELETE", "/*?expand_wildcards=all", "");
     }
 
-    fn store(&self) -> impl Store {
+    fn store(&self) -> impl CopySink {
         let config = Config::default().with("name", "copy").with("opensearch.indexes", "{table}");
         let access = Access {
             host: "127.0.0.1".to_owned(),

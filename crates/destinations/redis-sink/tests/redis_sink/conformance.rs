@@ -2,7 +2,7 @@
 
 use highwater_keyed_sink::keyed::KeyedSink;
 use highwater_sink_conformance::{self as conformance, Scenario, Subject};
-use highwater_sink_task::Store;
+use highwater_sink_task::CopySink;
 use highwater_testkit::RedisServer;
 use serde_json::Value;
 
@@ -15,7 +15,7 @@ impl Subject for Database {
         call::<()>(&self.0, &redis::cmd("FLUSHALL"));
     }
 
-    fn store(&self) -> impl Store {
+    fn store(&self) -> impl CopySink {
         KeyedSink::new("copy", store_in(&self.0)).with_keyless_tables()
     }
 
