@@ -106,7 +106,7 @@ class Events(BusTest):
         self.gets("salaries", "rccc")
         wait_until("the stop has ended", lambda: "tables_stopped" not in self.status(), 120, 0.2, self.status)
 
-    def test_the_changes_of_a_waiting_table_are_reported_as_missed(self):
+    def test_the_changes_of_a_waiting_table_arrive_after_its_review(self):
         self.start_bus()
         self.deliver({"begin": "snapshot"}, mode="events", new="hold")
         self.gets("orders", "r")
@@ -114,14 +114,18 @@ class Events(BusTest):
         self.sql("CREATE TABLE notes (id int PRIMARY KEY); INSERT INTO notes VALUES (1)")
         self.reports("table public.notes waits for a review")
         self.sql("INSERT INTO notes VALUES (2); INSERT INTO orders VALUES (2, 'new')")
-        self.reports("consumers have missed changes of public.notes")
         self.gets("orders", "rc")
         self.assertNotIn("bus.notes", self.bus.run("highwater topic list").stdout)
 
-        self.apply("--yes")
+        self.deliver({"begin": "snapshot"}, mode="events", new="hold", reviewed=["notes"])
         self.sql("INSERT INTO notes VALUES (3)")
-        self.gets("notes", "c")
-        self.reports("consumers have missed changes of public.notes")
+
+        def ids():
+            return sorted(json.loads(record["key"])["id"] for record in self.records("notes"))
+
+        wait_until("all rows arrive", lambda: ids() == [1, 2, 3], 120, 0.2, self.status)
+        self.gets("orders", "rc")
+        self.assertNotIn("missed_changes", self.status())
 
     def test_a_compacted_topic_is_reported(self):
         self.start_bus()

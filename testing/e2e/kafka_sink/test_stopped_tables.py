@@ -1,13 +1,15 @@
-"""A row that a compacted topic rejects stops only its table, which catches up when the cause is gone."""
+"""A row that a topic rejects stops only its table, which continues from its position when the cause is gone."""
 
 # suite: full
 
+import json
+
+from testing.e2e.consumers import retention
 from testing.e2e.kafka_sink.bus import BusTest
 from testing.support.waiting import wait_until
 
 SMALL = {"kafka.topic.config.max.message.bytes": 2000}
-STOPPED = "table public.orders is stopped while the others continue"
-HELD = "table public.orders is stopped by KAFKA_SINK_RECORD_REJECTED"
+STOPPED = "table public.orders is stopped by KAFKA_SINK_RECORD_REJECTED"
 
 
 class StoppedTables(BusTest):
@@ -36,6 +38,23 @@ class StoppedTables(BusTest):
         self.bus.run("highwater topic set bus.orders max.message.bytes=100000").check_returncode()
         self.catches_up()
 
+        values = [json.loads(record["payload"]) for record in self.records("orders") if record["payload"]]
+        self.assertEqual([value["op"] for value in values], ["r", "c", "d", "c"])
+
+    def test_the_group_offset_passes_the_waiting_records(self):
+        self.stop_orders()
+        end = retention.end_offset(self.server.kafka, "shop")
+
+        def offset():
+            offsets = self.server.rest("GET", "/connectors/shop-bus/offsets")["offsets"]
+            return offsets[0]["offset"]["kafka_offset"]
+
+        wait_until("the group has read the trail", lambda: offset() >= end, 120, 0.2, self.status)
+        self.restart()
+        self.bus.run("highwater topic set bus.orders max.message.bytes=100000").check_returncode()
+        self.catches_up()
+        self.assertEqual(len(self.records("salaries")), 2)
+
     def test_a_corrected_row(self):
         self.stop_orders()
         self.sql("UPDATE orders SET note = 'short' WHERE id = 2")
@@ -48,14 +67,15 @@ class StoppedTables(BusTest):
         self.sql("DELETE FROM orders WHERE id = 2")
         self.catches_up()
 
-    def test_a_deselected_table_keeps_a_warning(self):
+    def test_a_deselected_table_no_longer_waits(self):
         self.stop_orders()
         self.deliver(SMALL, exclude_tables=["orders"])
-        self.reports("topic bus.orders lacks the last changes")
+        self.reports("tables_no_longer_updated")
+        wait_until("the stop has ended", lambda: "tables_behind" not in self.status(), 120, 0.2, self.status)
 
     def test_a_topic_that_keeps_every_change_waits_at_its_position(self):
         self.send_large_row(SMALL | {"kafka.topic.config.cleanup.policy": "delete"})
-        self.reports(HELD)
+        self.reports(STOPPED)
         self.sql("DELETE FROM orders WHERE id = 2; UPDATE salaries SET amount = 'raised'")
         self.mirrors("salaries")
 
@@ -72,4 +92,4 @@ class StoppedTables(BusTest):
         self.mirrors("orders")
 
         self.sql("INSERT INTO orders VALUES (2, repeat('x', 3000))")
-        self.reports(HELD)
+        self.reports(STOPPED)

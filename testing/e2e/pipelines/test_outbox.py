@@ -154,7 +154,7 @@ class Outbox(BusTest):
 
         large = insert(2).replace('{"n"', '{"pad": "' + "x" * 3000 + '", "n"')
         self.sql(f"{insert(1)} {large} {insert(3)} INSERT INTO orders VALUES (2, 'a')")
-        self.reports("the outbox is stopped by KAFKA_SINK_RECORD_REJECTED")
+        self.reports("table outbox is stopped by KAFKA_SINK_RECORD_REJECTED")
         self.has("orders", "2|a")
         self.restart()
         self.sql("INSERT INTO orders VALUES (3, 'b')")

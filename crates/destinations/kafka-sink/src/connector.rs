@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use highwater_connector::{
     Config, ConfigDef, Problem, Replay, SinkConnector, SinkTask, TopicPartition, WorkerOptions,
 };
-use highwater_sink_task::ApplyTask;
+use highwater_sink_task::CopyTask;
 
 use crate::error::{Result, invalid_setting};
 use crate::settings::access::Caller;
@@ -74,6 +74,6 @@ impl SinkConnector for KafkaSinkConnector {
     }
 
     fn task(&self, config: &Config) -> Result<Box<dyn SinkTask>> {
-        Ok(Box::new(ApplyTask::new(self.store(config).map_err(invalid_setting)?)))
+        Ok(Box::new(CopyTask::new(self.store(config).map_err(invalid_setting)?)))
     }
 }

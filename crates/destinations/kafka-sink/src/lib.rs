@@ -6,7 +6,7 @@
 //! - `connector`, `sink`: the task, its transactions, and the tombstones of vanished rows.
 //! - `encode`: trail records as Debezium's records or as plain rows.
 //! - `state`: the records of the state topic. `value_text` reads encoded values back.
-//! - `positions`: the offsets of tables that are behind the others. `missed`: the gaps in events.
+//! - `upgrade`: the state of earlier releases.
 //! - `author`: the sink or program that wrote a record. `occupancy`: whether a topic is somebody else's.
 //! - `cluster`: the requests to the target cluster, apart from writes.
 //! - `settings`: the configuration, the topic names and the operator's allow-lists.
@@ -25,9 +25,7 @@ mod connector;
 mod encode;
 mod error;
 mod kind;
-mod missed;
 mod occupancy;
-mod positions;
 mod settings;
 mod sink;
 mod state;

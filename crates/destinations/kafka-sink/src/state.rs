@@ -9,16 +9,20 @@ use highwater_cdc::debezium::side::Transaction;
 use highwater_kafka_client::{OutgoingRecord, ReadRecord};
 use highwater_sink_task::StoredCheckpoint;
 use highwater_sink_task::copy::{CopyEvent, CopyState, Defect};
+use highwater_sink_task::events::MissedChanges;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::{RemoteTopic, TargetCluster};
 use crate::error::{CODES, Result, unusable_topic};
-use crate::missed::MissedChanges;
-use crate::positions::TablePositions;
 use crate::settings::KafkaSinkSettings;
 use crate::settings::access::Caller;
 use crate::settings::keys::STATE_TOPIC;
+use crate::upgrade::EarlierPositions;
 use crate::value_text::ValueEncoding;
+
+/// The name under which the outbox stops. Its partitions, former names and messages wait with it, which
+/// keeps each aggregate in order.
+pub(crate) const OUTBOX: &str = "outbox";
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -78,10 +82,13 @@ pub(crate) struct OwnedCheckpoint {
 /// The facts that commit together with a checkpoint.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct CheckpointNotes {
-    #[serde(default, skip_serializing_if = "TablePositions::is_empty")]
-    pub(crate) tables: TablePositions,
+    #[serde(default, skip_serializing_if = "EarlierPositions::is_empty")]
+    pub(crate) tables: EarlierPositions,
     #[serde(default, skip_serializing_if = "MissedChanges::is_empty")]
     pub(crate) missed: MissedChanges,
+    /// The tables that need a read, and have no topic yet.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) unread: BTreeSet<String>,
     /// The counts of a source transaction that this commit splits, for its `END` record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) transaction: Option<Transaction>,
@@ -147,8 +154,8 @@ pub(crate) struct TopicState {
     /// The state topic of another sink whose keys the last snapshot has left in the topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) other_state_topic: Option<String>,
-    /// Whether a stop of the table has left out changes since its last whole read.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    /// Whether an earlier release has left out changes of the table. `upgrade` turns it into a defect.
+    #[serde(default, skip_serializing)]
     pub(crate) needs_catch_up: bool,
     /// Present in a copy whose settings keep the sink from removing the keys of vanished rows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -166,21 +173,10 @@ pub(crate) struct LogHistory {
 
 impl TopicState {
     pub(crate) fn apply(&mut self, event: CopyEvent) {
-        if self.copy.is_reading() && matches!(event, CopyEvent::SnapshotEnded(_)) {
-            self.needs_catch_up = false;
-        }
         self.copy.apply(event);
         if !self.copy.is_reading() {
             self.snapshot_from = None;
         }
-    }
-
-    /// Returns true if the end of a later read would remove the keys of deleted rows. A command may be
-    /// waiting for a running read, and must show its error, unless that read is a catch-up.
-    pub(crate) fn can_stop_alone(&self) -> bool {
-        self.owned_until.is_some()
-            && !self.content.key.is_empty()
-            && (self.needs_catch_up || !self.copy.is_reading())
     }
 
     /// Notes the start of a read that will send nothing for a vanished row.
@@ -192,21 +188,6 @@ impl TopicState {
         let was_plain_copy = self.owned_until.is_some();
         let is_repeated = was_plain_copy || self.log.is_some_and(|log| log.was_read || !is_first);
         self.log = Some(LogHistory { was_read: true, read_again_at: is_repeated.then_some(at_ms) });
-    }
-
-    /// Notes that the table's changes are left out from now on.
-    pub(crate) fn stop(&mut self) {
-        self.apply(CopyEvent::Damaged(Defect::SkippedChange));
-        self.needs_catch_up = true;
-    }
-
-    /// Returns the defect for which the sink requests a read by itself.
-    pub(crate) fn reason_to_read(&self, is_stopped: bool) -> Option<Defect> {
-        if self.copy.defect() == Some(Defect::Replaced) {
-            return Some(Defect::Replaced);
-        }
-        let is_due = self.needs_catch_up && !is_stopped && !self.content.is_dropped;
-        is_due.then_some(Defect::SkippedChange)
     }
 
     fn parse(json: &[u8]) -> serde_json::Result<Self> {
@@ -394,30 +375,19 @@ mod tests {
     }
 
     #[test]
-    fn only_a_whole_read_after_the_stop_catches_up() {
-        let mut state = reading_under_an_earlier_release("null");
-        state.stop();
-        state.apply(CopyEvent::SnapshotEnded(None));
-        assert_eq!(state.snapshot_from, None);
-        assert_eq!(state.reason_to_read(true), None);
+    fn a_table_that_an_earlier_release_has_stopped_is_read_once() {
+        let stopped = r#""needs_catch_up":true,"defect":"skipped_change""#;
+        let idle = format!(r#""snapshot_from":null,{stopped}"#);
+        let reading = format!(r#""snapshot_from":[7],"snapshot":{{}},{stopped}"#);
+        for (fields, after_end) in [(idle, Some(Defect::Replaced)), (reading, None)] {
+            let json = stored_topic().replace(r#""snapshot_from":null,"defect":null"#, &fields);
+            let mut state = TopicState::parse(json.as_bytes()).unwrap();
+            assert_eq!(state.copy.defect(), Some(Defect::Replaced));
 
-        let mut state = TopicState::parse(&serde_json::to_vec(&state).unwrap()).unwrap();
-        state.apply(CopyEvent::SnapshotBegan);
-        assert_eq!(state.reason_to_read(false), Some(Defect::SkippedChange));
-
-        state.apply(CopyEvent::SnapshotEnded(None));
-        assert_eq!(state.reason_to_read(false), None);
-        assert!(state.copy.is_complete());
-    }
-
-    #[test]
-    fn a_table_stops_alone_only_if_a_read_can_remove_its_keys() {
-        let mut state = after(|_| {});
-        assert!(state.can_stop_alone());
-        assert!(!reading_under_an_earlier_release("null").can_stop_alone());
-        state.owned_until = None;
-        assert!(!state.can_stop_alone());
-        assert!(!after(|it| it.key.clear()).can_stop_alone());
+            state.apply(CopyEvent::SnapshotEnded(None));
+            let state = TopicState::parse(&serde_json::to_vec(&state).unwrap()).unwrap();
+            assert_eq!(state.copy.defect(), after_end);
+        }
     }
 
     #[test]

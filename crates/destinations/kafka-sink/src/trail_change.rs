@@ -27,7 +27,6 @@ pub(crate) fn is_mark(entry: &Entry<TrailItem>) -> bool {
 
 /// The change of an entry, to which it dereferences.
 pub(crate) struct TrailChange<'a> {
-    pub(crate) entry: &'a Entry<TrailItem>,
     pub(crate) record: &'a LogRecord,
     pub(crate) hw: &'a Hw,
     change: &'a TableChange,
@@ -40,7 +39,7 @@ impl<'a> TrailChange<'a> {
         let Entry { record, hw, item, .. } = entry;
         match (item, hw) {
             (Some(Ok(change)), Some(hw)) => {
-                Ok(Self { entry, record, hw, change, envelope: OnceLock::new() })
+                Ok(Self { record, hw, change, envelope: OnceLock::new() })
             }
             (Some(Err(bad)), _) => Err(unreadable(record, &bad.to_string())),
             _ => Err(unreadable(record, "it has no source position")),

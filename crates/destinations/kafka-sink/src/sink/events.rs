@@ -1,30 +1,22 @@
-//! Selects the records of `mode: events`, and reports the changes that never reach their topics.
-//!
-//! In this mode a topic gets the application's changes, and no snapshot repairs it. The only
-//! snapshot rows that it can get are the *first rows*: a table's rows at the destination's start.
-//! So a *gap*, a record which reports that the source has missed changes, becomes a warning.
+//! Applies the decisions of `highwater_sink_task::events` in `mode: events`, and stores their state.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_cdc::batch::{Gap, TableEvent};
-use highwater_cdc::rules::events::{FirstRows, is_event};
-use highwater_cdc::schema::{CHANGES_REPLACED, MERGED_HEADER};
-use highwater_cdc::source::CodedWarning;
+use highwater_cdc::batch::TableEvent;
+use highwater_cdc::rules::events::FirstRows;
 use highwater_connector::LogRecord;
 use highwater_kafka_client::OutgoingRecord;
 use highwater_sink_task::copy::Defect;
+use highwater_sink_task::events::{EventSelector, MissedChanges};
 use tokio::time::Instant;
 
 use super::publisher::Publisher;
 use crate::encode::TopicLayout;
 use crate::error::Result;
-use crate::missed::{MISSED_CHANGES, MissedChanges};
 use crate::state::StateKey;
 use crate::trail_change::TrailChange;
-
-const UNLOGGED_CASCADE: &str = "MYSQL_CASCADE_NOT_LOGGED";
 
 /// The time for which the sink's checkpoint keeps the warnings. The worker stores them permanently,
 /// but only after the sink has committed their records. The checkpoint covers a crash between the
@@ -35,7 +27,9 @@ const HANDOVER_TIME: Duration = Duration::from_hours(1);
 pub(super) struct EventState {
     /// The warnings about changes that consumers have missed.
     pub(super) missed: MissedChanges,
-    /// The time of the task's start, or of its latest warning.
+    /// The warnings as of the last commit.
+    committed_missed: MissedChanges,
+    /// The time of the task's start, or of the commit of its latest warning.
     warned_at: Instant,
     /// The tables whose first rows have begun or ended. It decides which snapshot rows are sent.
     first_rows: FirstRows,
@@ -46,7 +40,13 @@ pub(super) struct EventState {
 impl EventState {
     pub(super) fn new(missed: MissedChanges, stored_first_rows: BTreeSet<String>) -> Self {
         let first_rows = FirstRows::recall(&stored_first_rows);
-        Self { missed, warned_at: Instant::now(), first_rows, stored_first_rows }
+        Self {
+            committed_missed: missed.clone(),
+            missed,
+            warned_at: Instant::now(),
+            first_rows,
+            stored_first_rows,
+        }
     }
 
     /// Returns the records that store the changes of `first_rows`: `true` for each new entry, and a
@@ -68,42 +68,15 @@ impl EventState {
     }
 
     /// Returns the warnings that the next checkpoint must keep.
-    pub(super) fn stored_missed(&self) -> MissedChanges {
+    pub(super) fn stored_missed(&mut self) -> MissedChanges {
+        if self.missed != self.committed_missed {
+            self.committed_missed.clone_from(&self.missed);
+            self.warned_at = Instant::now();
+        }
         if self.warned_at.elapsed() < HANDOVER_TIME {
             self.missed.clone()
         } else {
             MissedChanges::default()
-        }
-    }
-
-    fn warn(&mut self, warning: CodedWarning) {
-        self.missed.add(warning);
-        self.warned_at = Instant::now();
-    }
-
-    /// Warns of a gap at `record`. The subject is the same if the record is read again.
-    fn note_gap(&mut self, record: &LogRecord, table: Option<&str>, cause: &str) {
-        let table = table.unwrap_or("a table");
-        let subject = format!("{table}@{}-{}", record.timestamp, record.offset);
-        let text = format!("consumers have missed changes of {table} ({cause})");
-        self.warn(CodedWarning::new(MISSED_CHANGES, [subject], text));
-    }
-
-    /// Warns that a message for the outbox is not an event. `reason` follows "because it".
-    pub(super) fn note_left_out(&mut self, record: &LogRecord, reason: &str) {
-        let subject = format!("outbox@{}-{}", record.timestamp, record.offset);
-        let text = format!("a record of the outbox was left out, because it {reason}");
-        self.warn(CodedWarning::new(MISSED_CHANGES, [subject], text));
-    }
-
-    /// Warns if a first snapshot has taken the place of changes.
-    fn note_merged(&mut self, record: &LogRecord, table: Option<&str>) {
-        if record.headers.iter().any(|(name, _)| name == MERGED_HEADER) {
-            let text = format!(
-                "consumers may have missed changes of {} from the time of its first snapshot",
-                table.unwrap_or("a table")
-            );
-            self.warn(CodedWarning::new(CHANGES_REPLACED, table, text));
         }
     }
 }
@@ -113,38 +86,22 @@ impl Publisher {
     /// In any other mode, all records are admitted.
     pub(super) fn admits_event(&mut self, change: &TrailChange<'_>) -> Result<bool> {
         let Some(events) = &mut self.events else { return Ok(true) };
-        let record = change.record;
-        let event = change.envelope()?;
-        let is_first_row =
-            self.topics.settings.sends_first_rows && events.first_rows.admits(record, event);
-        let is_wanted = is_first_row || is_event(record, event);
+        let settings = &self.topics.settings;
+        let selector = EventSelector {
+            first_rows: settings.sends_first_rows.then_some(&mut events.first_rows),
+            outbox: settings.outbox.as_ref(),
+            lists_tables: settings.selection.lists_tables(),
+            missed: &mut events.missed,
+        };
+        // The engine has applied the destination's rules.
+        let is_wanted = selector.select(change.record, change.envelope()?, |_| true);
 
         Ok(match change.event() {
-            // This gap only reports that existing rows have a new column's default, which is no
-            // event.
-            TableEvent::Gap(Gap::MissingDefault) => false,
-            TableEvent::Gap(_) => {
-                let settings = &self.topics.settings;
-                // The name under which the warning appears. `None` if the gap cannot have affected
-                // this destination, which only an outbox can rule out.
-                let name = match &settings.outbox {
-                    Some(outbox) => outbox.gap_name(event, settings.selection.lists_tables()),
-                    None => Some(event.qualified_table().unwrap_or("a table")),
-                };
-                if is_wanted && name.is_some() {
-                    let cause = event.envelope.code.as_deref().unwrap_or("a gap");
-                    events.note_gap(record, name, cause);
-                }
-                // Only the format `simple` has a record for a gap.
-                is_wanted && self.topics.settings.is_simple
-            }
-            TableEvent::SnapshotEnd => {
-                events.note_merged(record, event.qualified_table());
-                false
-            }
+            // Only the format `simple` has a record for a gap.
+            TableEvent::Gap(_) => is_wanted && settings.is_simple,
             // It creates the topic, so that consumers can subscribe before the first change.
             TableEvent::SnapshotBegin => true,
-            TableEvent::Row | TableEvent::Truncate | TableEvent::SchemaChange => is_wanted,
+            _ => is_wanted,
         })
     }
 
@@ -173,7 +130,8 @@ impl Publisher {
                 && is_compacted
                 && let Some(events) = &mut self.events
             {
-                events.note_gap(record, event.table_name(), "a compacted topic takes no truncate");
+                let cause = "a compacted topic takes no truncate";
+                events.missed.note_gap(record, event.table_name(), cause);
                 return Ok(());
             }
             return self.send_change(event, &layout).await;
@@ -200,16 +158,12 @@ impl Publisher {
     /// Notes that the topic of `table` lacks the effect of a change. Without `table`, any topic
     /// may. A copy records a defect of the topic, and a destination of events warns.
     pub(super) fn note_loss(&mut self, record: &LogRecord, table: Option<&str>, defect: Defect) {
-        match &mut self.events {
-            None => self.topics.note_defect(table, defect),
-            Some(events) if defect == Defect::UnloggedCascade => {
-                let text = format!(
-                    "a foreign key may have changed rows of {}, which the source does not log",
-                    table.unwrap_or("a table")
-                );
-                events.warn(CodedWarning::new(UNLOGGED_CASCADE, table, text));
+        match (&mut self.events, table) {
+            (None, _) => self.topics.note_defect(table, defect),
+            (Some(events), Some(table)) if defect == Defect::UnloggedCascade => {
+                events.missed.note_cascade(table);
             }
-            Some(events) => events.note_gap(record, table, "a record was skipped"),
+            (Some(events), _) => events.missed.note_gap(record, table, "a record was skipped"),
         }
     }
 }

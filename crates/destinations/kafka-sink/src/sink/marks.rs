@@ -50,14 +50,6 @@ impl Publisher {
             return Ok(());
         }
 
-        // Each of these may have removed the cause of a stop, and a read must get all its rows.
-        if matches!(
-            kind,
-            TableEvent::SnapshotBegin | TableEvent::Truncate | TableEvent::SchemaChange
-        ) {
-            self.resume(&layout.topic);
-        }
-
         let topic = self.open(&layout).await?;
         match kind {
             TableEvent::SnapshotBegin => self.begin_snapshot(&topic, event.record, round).await,
@@ -137,7 +129,6 @@ impl Publisher {
         let name = &*topic.layout.topic;
         let reading = self.topics.states().get(name).filter(|state| state.copy.is_reading());
         let Some(TopicState { snapshot_from, copy, .. }) = reading.cloned() else { return Ok(()) };
-        self.upkeep.rereads.note_read(&topic.layout.content.table);
 
         let mut kept = None;
         let mut other_state_topic = None;

@@ -2,13 +2,11 @@
 //!
 //! This file claims the checkpoint. `publisher` applies the trail through `transaction`, and `topics`
 //! keeps the state of each topic. `marks` handles the records without a row, for which `sweep` finds
-//! vanished keys. `stops` leaves out a table with a rejected row. `upkeep` repairs replaced and stopped
-//! topics, and `status` reports the defects. `holds` lets a table wait at its own position, and `events`
-//! replaces `marks` in `mode: events`. `outbox` publishes an outbox's payloads, and `side_topics` heartbeats
-//! and transaction records.
+//! vanished keys. `stops` decides which errors stop only one table. `upkeep` finds replaced topics, and
+//! `status` reports the defects. `events` replaces `marks` in `mode: events`. `outbox` publishes an
+//! outbox's payloads, and `side_topics` heartbeats and transaction records.
 
 mod events;
-mod holds;
 mod marks;
 mod message_keys;
 mod outbox;
@@ -29,21 +27,20 @@ use async_trait::async_trait;
 use highwater_connector::{Problem, SinkContext, TopicPartition};
 use highwater_sink_task::copy::{CopyEvent, Defect};
 use highwater_sink_task::selection::Selection;
-use highwater_sink_task::{Claim, CommitPolicy, ErrorCodes, Reporter, Store, TrailReader};
+use highwater_sink_task::{Claim, CommitPolicy, CopySink, ErrorCodes, Reporter, TrailReader};
 
 use self::events::EventState;
-use self::holds::TableHolds;
-use self::publisher::{Publisher, ResumedState};
+use self::publisher::Publisher;
 use self::side_topics::SideTopics;
 use self::topics::TopicSet;
 use self::transaction::TargetTransaction;
 use crate::cluster::{RemoteTopic, TargetCluster};
 use crate::error::{CODES, Result, for_task, invalid_setting};
 use crate::occupancy::reject_highwaters;
-use crate::positions::TablePositions;
 use crate::settings::KafkaSinkSettings;
 use crate::settings::keys::{MODE, STATE_TOPIC};
 use crate::state::{SinkState, StateOwner};
+use crate::upgrade::EarlierPositions;
 
 pub(crate) struct KafkaStore {
     settings: Arc<KafkaSinkSettings>,
@@ -87,9 +84,9 @@ impl KafkaStore {
         let skips_records = offset > state.applied().next_offset;
         let mut notes = state.notes();
         let stored_offset = state.applied().next_offset;
-        // A move back asks for the records again, and so does a copy's reset. That of events ends a loss.
-        if offset < stored_offset && (offset.is_some() || !self.settings.is_events) {
-            notes.tables = TablePositions::default();
+        // A move back asks for the records again.
+        if offset < stored_offset {
+            notes.tables = EarlierPositions::default();
         }
         if self.settings.is_events && stored_offset.is_some() && (skips_records || offset.is_none())
         {
@@ -113,9 +110,9 @@ impl KafkaStore {
 }
 
 #[async_trait]
-impl Store for KafkaStore {
+impl CopySink for KafkaStore {
     type Reader = TrailReader;
-    type Destination = Publisher;
+    type Store = Publisher;
 
     const ERRORS: ErrorCodes = CODES;
 
@@ -154,21 +151,29 @@ impl Store for KafkaStore {
         let mut topics = TopicSet::new(&self.settings, cluster, state.topics);
         if applied.identify_topic(&**context, trail).await? {
             topics.note(None, &CopyEvent::PositionChanged);
-            notes.tables = TablePositions::default();
+            notes.tables = EarlierPositions::default();
             if self.settings.is_events {
                 notes.missed.note_move("the trail was recreated");
             }
         }
+        topics.unread = notes.unread;
 
-        let holds = TableHolds::new(notes.tables);
+        let mut omissions = state.omissions;
+        if !notes.tables.is_empty() {
+            let outbox = outbox::table_names(&**context, &trail.topic, &self.settings).await?;
+            // Without transactions, a later note may have been stored before the checkpoint.
+            for (id, note) in notes.tables.into_notes(&mut applied, outbox) {
+                omissions.entry(id).or_insert(note);
+            }
+        }
+
         let events =
             self.settings.is_events.then(|| EventState::new(notes.missed, state.first_rows));
         let side = SideTopics::new(&self.settings, &trail.topic, notes.transaction)?;
-        let resumed = ResumedState { holds, events, side };
         let publisher =
-            Publisher::new(context, reporter, trail.clone(), topics, transaction, resumed);
+            Publisher::new(context, reporter, trail.clone(), topics, transaction, events, side);
         let mut claim = Claim::new(publisher, [(trail.clone(), applied)].into());
-        claim.omissions = state.omissions.into_values().collect();
+        claim.omissions = omissions.into_values().collect();
         claim.copies = copies;
         Ok(claim)
     }

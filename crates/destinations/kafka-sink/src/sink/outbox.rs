@@ -4,20 +4,22 @@
 //! decoding message with the outbox's prefix. The aggregate is the entity that the event is about.
 //!
 //! These topics belong to no table, so the sink stores no state about them. If the cluster refuses one,
-//! the whole outbox is held: its events wait in the trail until the cause is gone.
+//! the whole outbox stops: its events wait in the trail until the cause is gone.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use highwater_cdc::decode::{ChangeEvent, Operation};
-use highwater_cdc::rules::events::outbox::message::TrailMessage;
+use highwater_cdc::rules::events::outbox::message::{CARRIER_TABLE, TrailMessage};
 use highwater_cdc::rules::events::outbox::{Outbox, OutboxEvent};
 use highwater_cdc::rules::{Aliases, Lineage};
 use highwater_connector::{
-    ConnectorError, ErrorKind, Generation, LogRecord, TableKey, schema_topic,
+    ConnectorError, ErrorKind, Generation, LogRecord, SinkContext, TableKey, qualified_name,
+    schema_topic,
 };
 use highwater_kafka_client::{ErrorCode, OutgoingRecord, partition_of};
+use highwater_sink_task::Round;
 
 use super::publisher::{Publisher, wire_size};
 use crate::author::{SINK_HEADER, signature};
@@ -25,8 +27,10 @@ use crate::cluster::{MAX_MESSAGE_BYTES, RemoteTopic, TopicRights};
 use crate::encode::ID_HEADER;
 use crate::error::{Result, bad_record};
 use crate::occupancy::is_highwaters;
+use crate::settings::KafkaSinkSettings;
 use crate::settings::route::target_of;
 use crate::settings::template::collision_key;
+use crate::state::OUTBOX;
 use crate::trail_change::TrailChange;
 
 const SKIP_REMEDY: &str = "correct the key outbox, or set errors.tolerance=all to skip the event";
@@ -119,17 +123,44 @@ fn check_fit(record: &LogRecord, outgoing: &OutgoingRecord, topic: &RemoteTopic)
     Ok(())
 }
 
+/// Returns the names that the records of the outbox's events can have.
+pub(super) async fn table_names(
+    context: &dyn SinkContext,
+    trail: &str,
+    settings: &KafkaSinkSettings,
+) -> Result<Vec<String>> {
+    let Some(outbox) = &settings.outbox else { return Ok(Vec::new()) };
+    let mut lineage = Lineage::default();
+    let mut versions = Vec::new();
+    for description in context.table_descriptions(&schema_topic(trail)).await? {
+        versions.push(description.key());
+        lineage.add(Arc::new(description));
+    }
+
+    versions.retain(|it| outbox.has_table(&it.table, lineage.aliases(it).as_ref()));
+    let [schema, carrier] = CARRIER_TABLE;
+    Ok(versions.into_iter().map(|it| it.table).chain([qualified_name(schema, carrier)]).collect())
+}
+
 impl Publisher {
     /// Publishes a record if it is an event of the outbox.
-    pub(super) async fn apply_outbox(&mut self, event: &TrailChange<'_>) -> Result<OutboxOutcome> {
+    pub(super) async fn apply_outbox(
+        &mut self,
+        event: &TrailChange<'_>,
+        round: &mut Round,
+    ) -> Result<OutboxOutcome> {
         let record = event.record;
         let change = event.envelope()?;
-        // An event that is not due was delivered by an earlier task, or waits with the held outbox.
-        // The task that ends the hold reads it again.
         match self.outbox_role(record, change).await? {
-            OutboxRole::Event if self.holds.is_outbox_due(record.offset) => {}
-            OutboxRole::Event | OutboxRole::Ignored => return Ok(OutboxOutcome::Handled),
+            OutboxRole::Event => {}
+            OutboxRole::Ignored => return Ok(OutboxOutcome::Handled),
             OutboxRole::OtherTable => return Ok(OutboxOutcome::OtherTable),
+        }
+        if round.is_held(OUTBOX) {
+            let table = change.qualified_table().ok_or_else(|| rejected(record, "has no table"))?;
+            round.tie_table(table, record.offset, OUTBOX);
+            self.is_record_withheld = true;
+            return Ok(OutboxOutcome::Handled);
         }
 
         match self.encode_event(record, change).await? {
@@ -137,13 +168,13 @@ impl Publisher {
                 self.transaction.stage(outgoing).await?;
                 self.rows += 1;
             }
-            EncodedEvent::Refused(error) => self.hold_outbox(event.entry, error)?,
-            // No setting makes such a message an event, so a hold would never end. A message with an
+            EncodedEvent::Refused(error) => self.stop_table(Some(OUTBOX), event, error)?,
+            // No setting makes such a message an event, so a stop would never end. A message with an
             // invalid topic or size is a bad record like a row, because a setting can fix that.
             EncodedEvent::LeftOut(why) => {
                 // `events` has the warnings of `mode: events`, which an outbox requires.
                 if let Some(events) = &mut self.events {
-                    events.note_left_out(record, &why);
+                    events.missed.note_left_out(record, &why);
                 }
             }
             EncodedEvent::Foreign => {}
@@ -177,15 +208,16 @@ impl Publisher {
         })
     }
 
-    /// Returns true if an event that was held could be published now. Sends nothing.
-    pub(super) async fn would_publish(
+    /// Returns the error with which an event would be refused now. Sends nothing.
+    pub(super) async fn outbox_refusal(
         &mut self,
         record: &LogRecord,
         change: &ChangeEvent<'_>,
-    ) -> Result<bool> {
+    ) -> Result<Option<ConnectorError>> {
         match self.encode_event(record, change).await {
-            Ok(encoded) => Ok(!matches!(encoded, EncodedEvent::Refused(_))),
-            Err(error) if error.kind == ErrorKind::Data => Ok(false),
+            Ok(EncodedEvent::Refused(error)) => Ok(Some(error)),
+            Ok(_) => Ok(None),
+            Err(error) if error.kind == ErrorKind::Data => Ok(Some(error)),
             Err(error) => Err(error),
         }
     }

@@ -16,22 +16,21 @@ use highwater_connector::{
 use highwater_kafka_client::{OutgoingRecord, partition_of};
 use highwater_sink_task::copy::Defect;
 use highwater_sink_task::{
-    Destination, Entry, Reporter, Round, Traffic, TrailItem, Written, rebuilds_of,
+    Abilities, Entry, Reporter, Round, TableStore, Traffic, TrailItem, Written, rebuilds_of,
 };
 
 use super::events::EventState;
-use super::holds::TableHolds;
 use super::message_keys::KeyFinder;
 use super::outbox::{OutboxCache, OutboxOutcome};
 use super::side_topics::SideTopics;
 use super::status;
-use super::stops::{EncodeFailure, TableStop};
+use super::stops::EncodeFailure;
 use super::topics::{OpenTopic, TopicSet};
 use super::transaction::TargetTransaction;
 use super::upkeep::TopicUpkeep;
 use crate::cluster::MAX_MESSAGE_BYTES;
 use crate::encode::{ChangedRows, TopicEncoder, TopicLayout};
-use crate::error::{CODES, Result, for_task};
+use crate::error::{CODES, Result, bad_record, for_task};
 use crate::state::{CheckpointNotes, LogHistory, StateKey};
 use crate::trail_change::{TrailChange, is_mark, unreadable};
 
@@ -39,13 +38,6 @@ use crate::trail_change::{TrailChange, is_mark, unreadable};
 const BATCH_OVERHEAD: usize = 61 + 26;
 /// The bytes allowed for each header in addition to its name and value.
 const HEADER_OVERHEAD: usize = 5;
-
-/// The parts of a publisher that continue from the checkpoint's notes.
-pub(super) struct ResumedState {
-    pub(super) holds: TableHolds,
-    pub(super) events: Option<EventState>,
-    pub(super) side: SideTopics,
-}
 
 pub(crate) struct Publisher {
     pub(super) context: Arc<dyn SinkContext>,
@@ -56,9 +48,10 @@ pub(crate) struct Publisher {
     pub(super) upkeep: TopicUpkeep,
     /// The topics that have records in the open transaction.
     pub(super) uncommitted: HashSet<Arc<str>>,
-    /// The stopped tables, by their topics.
-    pub(super) stops: BTreeMap<String, TableStop>,
-    pub(super) holds: TableHolds,
+    /// Whether the record that was applied last must wait, so that the batch ends before it.
+    pub(super) is_record_withheld: bool,
+    /// The first offset that no table has received. An earlier record is of a table that catches up.
+    head: i64,
     /// `None` for a copy.
     pub(super) events: Option<EventState>,
     pub(super) outbox: OutboxCache,
@@ -88,7 +81,7 @@ fn encoding_failure(encoder: &TopicEncoder, subject: &str, error: &DataError) ->
     if matches!(error, DataError::Unfit(_)) {
         let remedy =
             "choose a format or value mode that can express it, or exclude its column or table";
-        return EncodeFailure::Row { what, remedy: remedy.to_owned() };
+        return EncodeFailure::Row(bad_record(what, remedy));
     }
 
     let remedy =
@@ -129,7 +122,8 @@ impl Publisher {
         trail: TopicPartition,
         topics: TopicSet,
         transaction: TargetTransaction,
-        ResumedState { holds, events, side }: ResumedState,
+        events: Option<EventState>,
+        side: SideTopics,
     ) -> Self {
         Self {
             context: Arc::clone(context),
@@ -139,8 +133,8 @@ impl Publisher {
             transaction,
             upkeep: TopicUpkeep::default(),
             uncommitted: HashSet::new(),
-            stops: BTreeMap::new(),
-            holds,
+            is_record_withheld: false,
+            head: 0,
             events,
             outbox: OutboxCache::default(),
             side,
@@ -161,22 +155,16 @@ impl Publisher {
             return Ok(());
         }
 
-        // The outbox has its own position, so it precedes the test of the table's.
         if self.topics.settings.outbox.is_some()
-            && Box::pin(self.apply_outbox(event)).await? == OutboxOutcome::Handled
+            && Box::pin(self.apply_outbox(event, round)).await? == OutboxOutcome::Handled
         {
-            return Ok(());
-        }
-        if !self.holds.is_due(event) {
             return Ok(());
         }
 
         let layout = self.layout(event).await?;
         if let Some(layout) = &layout
-            && (self.holds.has_topic(&layout.topic)
-                || !self.topics.is_open_for(layout)
-                || self.topics.is_unused(layout))
-            && Box::pin(self.hold_if_refused(event, layout)).await?
+            && (!self.topics.is_open_for(layout) || self.topics.is_unused(layout))
+            && Box::pin(self.stop_if_refused(event, layout)).await?
         {
             return Ok(());
         }
@@ -269,18 +257,19 @@ impl Publisher {
             self.note_loss(record, Some(child), Defect::UnloggedCascade);
         }
         let events = self.topics.settings.event_count(event.operation(), rows.is_key_changed);
-        if events == 0 || event.is_cascade_only || self.leaves_out(event, layout) {
+        if events == 0 || event.is_cascade_only {
             return Ok(());
         }
-        let counts = self.side.count(event, layout, &mut rows, events);
+        let counts = match record.offset < self.head {
+            true => None,
+            false => self.side.count(event, layout, &mut rows, events),
+        };
 
         let limit = topic.remote.max_record_bytes;
         let encoded = self.encode(event, layout, &rows, limit).await;
         let records = match encoded {
             Ok(records) => records,
-            Err(failure) => {
-                return Box::pin(self.stop_table(event, &topic, failure)).await;
-            }
+            Err(failure) => return self.stop_unencoded(event, table, failure),
         };
 
         if let Some(counts) = counts {
@@ -344,17 +333,17 @@ impl Publisher {
             );
             let remedy =
                 format!("raise the topic's {MAX_MESSAGE_BYTES}, or exclude the large column");
-            return Err(EncodeFailure::Row { what, remedy });
+            return Err(EncodeFailure::Row(bad_record(what, &remedy)));
         }
         Ok(records)
     }
 
-    /// Skips a bad record if `errors.tolerance` or a requested rebuild allows that, or else holds its table.
+    /// Skips a bad record if `errors.tolerance` or a requested rebuild allows that, or else stops its table.
     async fn skip(&mut self, entry: &Entry<TrailItem>, error: ConnectorError) -> Result<()> {
         if let Err(error) = self.context.report(&SinkRecord::raw(entry.record.clone()), error).await
             && let Err(error) = rebuilds_of(&self.reporter).excuse(&entry.record, error)
         {
-            return self.hold_rejected(entry, error).await;
+            return self.stop_at_bad_record(entry, error).await;
         }
         let table = entry.item.iter().flatten().find_map(TableChange::table_name);
         self.note_loss(&entry.record, table, Defect::SkippedChange);
@@ -369,15 +358,16 @@ impl Publisher {
     }
 
     pub(super) fn publish_status(&self) {
-        let Self { topics, outbox, stops, holds, reporter, .. } = self;
-        let mut facts = status::facts(topics, outbox, stops, holds, reporter, self.swept_rows);
+        let Self { topics, outbox, reporter, .. } = self;
+        let mut facts = status::facts(topics, outbox, reporter, self.swept_rows);
         if let Some(events) = &self.events {
-            events.missed.add_facts(&mut facts);
+            events.missed.warnings().for_each(|warning| warning.report(&mut facts));
+            facts.extend(events.missed.fact());
         }
         reporter.publish(self.rows, facts);
     }
 
-    /// Applies entries up to the next mark or split, and returns their number.
+    /// Applies entries up to the next mark, split or stop, and returns their number.
     async fn apply_batch(
         &mut self,
         batch: &[Entry<TrailItem>],
@@ -399,8 +389,11 @@ impl Publisher {
                     return Ok(at + 1);
                 }
             }
+            if std::mem::take(&mut self.is_record_withheld) {
+                return Ok(at);
+            }
 
-            if entry.is_boundary && self.side.open.is_some() {
+            if entry.is_boundary && self.side.open.is_some() && entry.record.offset >= self.head {
                 Box::pin(self.end_transaction()).await?;
             }
             if self.transaction.must_split() || entry.is_boundary && self.transaction.is_slow() {
@@ -412,8 +405,12 @@ impl Publisher {
 }
 
 #[async_trait]
-impl Destination for Publisher {
+impl TableStore for Publisher {
     type Item = TrailItem;
+
+    fn abilities(&self) -> Abilities {
+        Abilities { keeps_current_rows: !self.topics.settings.is_log(), ..Abilities::default() }
+    }
 
     async fn recover(&mut self) -> Result<()> {
         self.find_replaced_topics().await?;
@@ -433,9 +430,8 @@ impl Destination for Publisher {
             round.commit(self).await?;
         }
 
-        if let Some((applied, first)) = round.checkpoints().get(&self.trail).zip(batch.first()) {
-            self.holds.begin_batch(applied, first.record.offset);
-        }
+        let applied = round.checkpoints().get(&self.trail);
+        self.head = applied.and_then(|it| it.next_offset).unwrap_or(0);
         let count = self.apply_batch(batch, round).await?;
         self.transaction.send_staged().await?;
         Ok(count)
@@ -459,9 +455,8 @@ impl Destination for Publisher {
         }
 
         let applied = round.checkpoints().get(&self.trail).cloned().unwrap_or_default();
-        let (applied, tables) = self.holds.checkpoint(applied);
         let mut notes = CheckpointNotes {
-            tables,
+            unread: self.topics.unread.clone(),
             transaction: self.side.open.clone(),
             ..CheckpointNotes::default()
         };
@@ -471,12 +466,50 @@ impl Destination for Publisher {
         }
 
         self.transaction.commit(state, &applied, notes).await?;
-        if !self.holds.is_empty() {
-            self.reporter.stop_confirming();
-        }
         self.uncommitted.clear();
         self.ask_for_remedies().await;
         self.publish_status();
+        Ok(())
+    }
+
+    async fn note_gap(&mut self, table: &str, _round: &mut Round) -> Result<()> {
+        match &mut self.events {
+            Some(events) => events.missed.note_expired(table),
+            None => self.topics.note_gap(table),
+        }
+        Ok(())
+    }
+
+    async fn probe(
+        &mut self,
+        table: &str,
+        entry: Option<&Entry<TrailItem>>,
+    ) -> Result<Option<ConnectorError>> {
+        match entry {
+            Some(entry) => self.refusal_of(table, entry).await,
+            None => Ok(None),
+        }
+    }
+
+    async fn accepts_correction(&mut self, _table: &str, entry: &Entry<TrailItem>) -> Result<bool> {
+        self.accepts_new_row(entry).await
+    }
+
+    /// Wants reads only for replaced topics, because consumers get every row of a read.
+    async fn wanted_reads(&mut self) -> Result<BTreeMap<String, Defect>> {
+        let states = self.topics.states().values().filter(|_| self.events.is_none());
+        let replaced = states
+            .filter(|it| it.copy.defect() == Some(Defect::Replaced) && !it.content.is_dropped);
+        let tables = replaced.map(|state| &state.content.table).chain(&self.topics.unread);
+        Ok(tables.map(|table| (table.clone(), Defect::Replaced)).collect())
+    }
+
+    async fn note_uncaptured(&mut self, tables: &[String], _round: &mut Round) -> Result<()> {
+        self.topics.unread.retain(|table| !tables.contains(table));
+        self.topics.edit_where(
+            |_, it| tables.contains(&it.content.table) && !it.content.is_dropped,
+            |it| it.content.is_dropped = true,
+        );
         Ok(())
     }
 
@@ -490,11 +523,6 @@ impl Destination for Publisher {
         }
         if !round.is_open() && self.upkeep.is_due() {
             self.find_replaced_topics().await?;
-            Box::pin(self.probe_stops()).await?;
-            Box::pin(self.probe_holds()).await?;
-            if self.events.is_none() {
-                self.request_reads(round).await?;
-            }
             self.forget_stale_adoptions();
             if self.topics.has_changes() {
                 round.commit(self).await?;

@@ -3,6 +3,9 @@
 //! The transaction topic has a `BEGIN` and an `END` record for each source transaction. `END` counts the
 //! events that this sink has sent, so a consumer that waits for them is not misled by a filter. The
 //! records of both topics commit in the same Kafka transaction as the changes.
+//!
+//! A table that waits for a review or for its rules is left out of its transactions, as by a filter.
+//! When it catches up, those have ended, so its events belong to none, like the rows of a snapshot.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -50,7 +53,7 @@ impl SideTopics {
         })
     }
 
-    /// Returns false if a table must not stop alone, because `END` would claim that a transaction is
+    /// Returns false if a table must not stop alone for an error, because `END` would claim that a transaction is
     /// complete without that table's changes.
     pub(super) const fn allows_stops(&self) -> bool {
         self.names.transaction.is_none()

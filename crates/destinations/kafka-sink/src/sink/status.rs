@@ -1,16 +1,11 @@
 //! The facts and warnings of the sink's status. No I/O.
 
-use std::collections::BTreeMap;
-
-use highwater_cdc::source::warning_code::{COPY_INCOMPLETE, NEEDS_REVIEW, TABLE_STOPPED};
-use highwater_connector::text::hide_row_data;
-use highwater_connector::{Fact, name_parts, qualified_name};
+use highwater_cdc::source::warning_code::{COPY_INCOMPLETE, NEEDS_REVIEW};
+use highwater_connector::Fact;
 use highwater_sink_task::copy::{CopyStatus, Defect, REQUEST_SNAPSHOT};
 use highwater_sink_task::{Reporter, rebuilds_of};
 
-use super::holds::TableHolds;
 use super::outbox::OutboxCache;
-use super::stops::TableStop;
 use super::topics::TopicSet;
 use crate::cluster::compaction_warning;
 use crate::settings::keys::ADOPTED_TOPICS;
@@ -22,8 +17,6 @@ const RECREATE: &str = "delete the topic, which the sink then creates and fills 
 pub(super) fn facts(
     topics: &TopicSet,
     outbox: &OutboxCache,
-    stops: &BTreeMap<String, TableStop>,
-    holds: &TableHolds,
     reporter: &Reporter,
     swept_rows: u64,
 ) -> Vec<Fact> {
@@ -31,19 +24,12 @@ pub(super) fn facts(
     let rebuilds = rebuilds_of(reporter);
     let mut status = CopyStatus::with_commands(rebuilds.pipeline())
         .with_whole_row_statements(rebuilds.whole_row_statements());
-    let mut stopped = Vec::new();
-    let mut causes = serde_json::Map::new();
+    topics.unread.iter().for_each(|table| status.add_incomplete(table));
 
     for (topic, state) in topics.states() {
         let table = state.content.table.as_str();
         let target = target_of(topic);
         if state.content.is_dropped || departed.contains(table) {
-            if state.needs_catch_up {
-                status.warn(NEEDS_REVIEW, &format!("{topic}:stopped"), format!(
-                    "topic {topic} lacks the last changes of table {table}, which was stopped by an error \
-                     and is now dropped or deselected"
-                ));
-            }
             continue;
         }
 
@@ -68,15 +54,7 @@ pub(super) fn facts(
             ));
         }
 
-        if state.needs_catch_up {
-            let text = stop_warning(table, stops.get(topic));
-            // `verify` and `repair` repeat the cause to any operator.
-            causes.insert(without_container(table), hide_row_data(&text).into());
-            stopped.push(table);
-            status.warn(TABLE_STOPPED, table, text);
-        } else {
-            add_defect(&mut status, target, state);
-        }
+        add_defect(&mut status, target, state);
         status.add_kept_rows(table, &state.copy);
         if let Some(other) = &state.other_state_topic {
             status.warn(COPY_INCOMPLETE, table, format!(
@@ -101,25 +79,7 @@ pub(super) fn facts(
         status.warn(NEEDS_REVIEW, &format!("{topic}:compacted"), compaction_warning(topic));
     }
 
-    // A held table's changes wait in the trail, even if the table has been dropped since.
-    for (table, text) in holds.warnings() {
-        causes.insert(without_container(table), hide_row_data(&text).into());
-        stopped.push(table);
-        status.warn(TABLE_STOPPED, table, text);
-    }
-
-    let mut facts = status.into_facts(swept_rows);
-    facts.extend(holds.failure_facts());
-    if !stopped.is_empty() {
-        let list = stopped.join(", ");
-        match facts.iter_mut().find(|(name, _)| *name == "tables_incomplete") {
-            Some((_, others)) => others.extend([", ", list.as_str()]),
-            None => facts.push(("tables_incomplete", list.clone())),
-        }
-        facts.push(("tables_stopped", list));
-        facts.push(("stop_causes", serde_json::Value::Object(causes).to_string()));
-    }
-    facts
+    status.into_facts(swept_rows)
 }
 
 /// Returns the tables whose topics have rows without their unchanged values.
@@ -127,26 +87,6 @@ pub(super) fn tables_with_partial_rows(topics: &TopicSet) -> Vec<String> {
     let partial =
         topics.states().values().filter(|it| it.copy.defect() == Some(Defect::PartialRow));
     partial.map(|state| state.content.table.clone()).collect()
-}
-
-fn without_container(table: &str) -> String {
-    match &name_parts(table)[..] {
-        [.., schema, name] => qualified_name(schema, name),
-        _ => table.to_owned(),
-    }
-}
-
-fn stop_warning(table: &str, stop: Option<&TableStop>) -> String {
-    let Some(TableStop { cause, .. }) = stop else {
-        return format!(
-            "table {table} was stopped by an error, and is read again within an hour; to read it at \
-             once, {REQUEST_SNAPSHOT}"
-        );
-    };
-    format!(
-        "table {table} is stopped while the others continue, and is read again when this cause is \
-         gone: {cause}"
-    )
 }
 
 /// Reports a topic's defect. Its table counts as incomplete only if a snapshot would help.

@@ -1,197 +1,200 @@
-//! Stops only the table whose row its compacted topic rejects, and resumes it when the cause is
-//! gone.
+//! Decides which errors stop only one table, and tests whether such a table can continue.
 //!
-//! A *stopped* table's changes are dropped. The topic's state stores that it needs a *catch-up*: a
-//! new read of the table, whose end also removes the keys that were deleted meanwhile. The cause is
-//! kept only in memory, so a new task requests that read at once.
-//!
-//! If no catch-up is possible, the table is *held* instead (see `holds`): its changes wait in the
-//! trail.
-//!
-//! A copy with a route is never compacted. So for a stopped table, `layout.topic` and `remote.name`
-//! are the same name.
+//! A table stops before anything of its record is sent. Nothing is aborted, so no consumer gets a record
+//! twice. The engine then withholds the table's records, and delivers them once `refusal_of` finds no
+//! error.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use highwater_connector::{ConnectorError, ErrorKind, SinkContext, SinkRecord};
-use highwater_sink_task::copy::Defect;
+use highwater_cdc::batch::TableEvent;
+use highwater_connector::{ConnectorError, ErrorKind, Hw, Retry};
 use highwater_sink_task::{Entry, TrailItem, rebuilds_of};
-use tokio::time::timeout;
 
+use super::outbox::OutboxRole;
 use super::publisher::Publisher;
-use super::topics::OpenTopic;
 use crate::encode::{ChangedRows, TopicLayout};
-use crate::error::{Result, bad_record};
-use crate::state::TopicState;
-use crate::trail_change::TrailChange;
-
-/// The time in which the source must say whether it can read tables again.
-const SOURCE_TIMEOUT: Duration = Duration::from_secs(30);
+use crate::error::{Result, TOPIC_REJECTED};
+use crate::state::OUTBOX;
+use crate::trail_change::{TrailChange, unreadable};
 
 /// The reason why a change has no records.
 pub(super) enum EncodeFailure {
     /// The row is too large, or the format cannot express it.
-    Row { what: String, remedy: String },
+    Row(ConnectorError),
     /// The registry has refused the table's schema.
     Schema(ConnectorError),
     /// The cause affects all tables.
     Other(ConnectorError),
 }
 
-/// The reason why a table is stopped, and the change with which `probe_stops` tests that reason.
-#[derive(Clone)]
-pub(super) struct TableStop {
-    /// The error and its remedy.
-    pub(super) cause: String,
-    /// The latest change of the rejected row.
-    entry: Entry<TrailItem>,
-    layout: Arc<TopicLayout>,
-}
-
-/// Returns false if the source does not answer, or would ignore the request for a catch-up, as when
-/// it skips deletes.
-async fn can_read_again(context: &dyn SinkContext, trail: &str) -> bool {
-    let answer = timeout(SOURCE_TIMEOUT, context.source_barrier(trail)).await;
-    matches!(answer, Ok(Ok(Some(barrier))) if barrier.replaces_rows)
-}
-
 impl Publisher {
-    /// Returns true if the change's table is stopped. Keeps a later change of the rejected row,
-    /// which may have corrected it.
-    pub(super) fn leaves_out(
+    /// Returns an error as the status reports it. A command that waits for the sink fails with it.
+    fn stop_error(&self, error: ConnectorError) -> ConnectorError {
+        ConnectorError { retry: Retry::Never, ..error.of(&self.topics.settings.connector) }
+    }
+
+    /// Stops a table at the record of `event`, which ends the batch. Returns the error instead if the
+    /// sink writes a transaction topic.
+    pub(super) fn stop_table(
+        &mut self,
+        table: Option<&str>,
+        event: &TrailChange<'_>,
+        error: ConnectorError,
+    ) -> Result<()> {
+        let Some(table) = table.filter(|_| self.side.allows_stops()) else { return Err(error) };
+        self.reporter.stop_table(table, Some(event.record.offset), self.stop_error(error));
+        self.is_record_withheld = true;
+        Ok(())
+    }
+
+    /// Returns the reason why the topic of a table cannot be written now.
+    async fn topic_refusal(
+        &mut self,
+        layout: &TopicLayout,
+        hw: &Hw,
+    ) -> Result<Option<ConnectorError>> {
+        match self.topics.collision(layout, &self.transaction.state_topic.name, &self.side.names) {
+            None => self.topics.refusal(layout, &self.trail.topic, hw.generation).await,
+            collision => Ok(collision),
+        }
+    }
+
+    /// Stops a table whose topic cannot be written now. Returns true if the record must not be applied.
+    pub(super) async fn stop_if_refused(
         &mut self,
         event: &TrailChange<'_>,
         layout: &Arc<TopicLayout>,
-    ) -> bool {
-        let Some(stop) = self.stops.get_mut(&*layout.topic) else { return false };
-        if stop.entry.record.key == event.record.key {
-            stop.entry.clone_from(event.entry);
-            stop.layout = Arc::clone(layout);
+    ) -> Result<bool> {
+        let is_dropped = layout.content.is_dropped;
+        if is_dropped && !self.topics.states().contains_key(&*layout.topic) {
+            return Ok(false);
         }
-        true
+        let Some(error) = self.topic_refusal(layout, event.hw).await? else { return Ok(false) };
+        if is_dropped {
+            // Somebody else's topic has none of the dropped table's keys, so nothing has to wait.
+            return Ok(error.code == TOPIC_REJECTED);
+        }
+        self.stop_table(event.table_name(), event, error).map(|()| true)
     }
 
-    /// Returns true if a catch-up can replace the changes that a stop would drop. The topic must be
-    /// a compacted copy, whose consumers need only the last record of each key.
-    fn can_catch_up(&self, topic: &OpenTopic) -> bool {
-        let rebuilds = rebuilds_of(&self.reporter);
-        let state = self.topics.states().get(&topic.remote.name);
-        self.events.is_none()
-            && self.side.allows_stops()
-            && topic.remote.keeps_only_latest()
-            && state.is_some_and(TopicState::can_stop_alone)
-            && rebuilds.pipeline().is_some()
-            // A requested rebuild applies new masks and filters. A stop would let it finish without
-            // rows.
-            && !rebuilds.is_requested(&topic.layout.content.table)
-    }
-
-    /// Stops the table of a rejected change, unless `errors.tolerance` skips the change.
-    ///
-    /// Without a catch-up, a bad row returns its error, and the caller decides whether to hold the
-    /// table. Another failure holds the table here, if a table may stop alone.
-    pub(super) async fn stop_table(
+    /// Stops the table of a change that cannot be encoded. A bad row returns its error instead, because
+    /// `errors.tolerance` may skip it.
+    pub(super) fn stop_unencoded(
         &mut self,
         event: &TrailChange<'_>,
-        topic: &OpenTopic,
+        table: &str,
         failure: EncodeFailure,
     ) -> Result<()> {
-        let can_catch_up = self.can_catch_up(topic);
-        // Each arm either settles the change and returns, or yields the text for the stop's warning
-        // and the error that applies if the source cannot read the table again.
-        let (cause, error) = match failure {
-            EncodeFailure::Row { what, remedy } => {
-                let cause = format!("{what}; correct the row in the source, or {remedy}");
-                let error = bad_record(what, &remedy);
-                if !can_catch_up {
-                    return Err(error);
-                }
-
-                // The report succeeds if `errors.tolerance` skips the record.
-                let reported =
-                    self.context.report(&SinkRecord::raw(event.record.clone()), error).await;
-                let Err(error) = reported else {
-                    self.topics
-                        .note_defect(Some(&topic.layout.content.table), Defect::SkippedChange);
-                    return Ok(());
-                };
-                if error.kind != ErrorKind::Data {
-                    return Err(error);
-                }
-                (cause, error)
-            }
-            EncodeFailure::Schema(error) if can_catch_up => {
-                let remedy = "change the subject's compatibility level, or the table";
-                (format!("{}; {remedy}", error.what), error)
-            }
-            EncodeFailure::Schema(error) | EncodeFailure::Other(error)
-                if !self.side.allows_stops() =>
+        match failure {
+            EncodeFailure::Row(error) => Err(error),
+            // An outage fails the task, which retries. Once records were sent, that would repeat them.
+            EncodeFailure::Other(error) if !self.transaction.has_sent() => Err(error),
+            // The table has been changed since, and its read has the rows in the new schema.
+            EncodeFailure::Schema(_)
+                if self.events.is_none()
+                    && rebuilds_of(&self.reporter).replaces(table, event.record.offset) =>
             {
-                return Err(error);
+                self.topics.note_gap(table);
+                Ok(())
             }
-            // An outage fails the task, which retries. Once records were sent, that retry would
-            // repeat them, so the table is held instead.
-            EncodeFailure::Other(error) if !self.transaction.has_sent() => return Err(error),
             EncodeFailure::Schema(error) | EncodeFailure::Other(error) => {
-                self.hold(event, &topic.layout, error);
-                return Ok(());
+                self.stop_table(event.table_name(), event, error)
+            }
+        }
+    }
+
+    /// Stops the table of a bad record. A copy outside a pipeline fails instead, as in Kafka Connect.
+    pub(super) async fn stop_at_bad_record(
+        &mut self,
+        entry: &Entry<TrailItem>,
+        error: ConnectorError,
+    ) -> Result<()> {
+        let may_stop = self.events.is_some() || rebuilds_of(&self.reporter).pipeline().is_some();
+        if !may_stop || error.kind != ErrorKind::Data {
+            return Err(error);
+        }
+
+        let Ok(event) = TrailChange::of(entry) else { return Err(error) };
+        if self.outbox_role(&entry.record, event.envelope()?).await? == OutboxRole::Event {
+            return self.stop_table(Some(OUTBOX), &event, error);
+        }
+        let Ok(Some(_)) = self.layout(&event).await else { return Err(error) };
+        self.stop_table(event.table_name(), &event, error)
+    }
+
+    /// Returns the error with which the record of a stopped table would be refused now. Sends nothing.
+    pub(super) async fn refusal_of(
+        &mut self,
+        table: &str,
+        entry: &Entry<TrailItem>,
+    ) -> Result<Option<ConnectorError>> {
+        let event = TrailChange::of(entry)?;
+        let error = match table {
+            OUTBOX => self.outbox_refusal(event.record, event.envelope()?).await?,
+            _ => self.table_refusal(&event).await?,
+        };
+        // This adds the remedy that rebuilds the table.
+        let rebuilds = rebuilds_of(&self.reporter);
+        let error = error.and_then(|error| rebuilds.excuse(&entry.record, error).err());
+        Ok(error.map(|error| self.stop_error(error)))
+    }
+
+    async fn table_refusal(&mut self, event: &TrailChange<'_>) -> Result<Option<ConnectorError>> {
+        let Some(layout) = self.layout(event).await? else { return Ok(None) };
+        if let Some(error) = self.topic_refusal(&layout, event.hw).await? {
+            return Ok(Some(error));
+        }
+
+        // The next pass creates a missing topic, so its size limit is not known yet.
+        let Some(remote) = self.topics.cluster.describe(&layout.target).await? else {
+            return Ok(None);
+        };
+        // A record that is not encoded can only have been stopped by its topic's refusal.
+        let is_encoded = match event.event() {
+            TableEvent::Row => true,
+            // A copy of a table with a key removes the keys instead of sending the truncate.
+            TableEvent::Truncate => self.topics.settings.is_log() || layout.content.key.is_empty(),
+            _ => false,
+        };
+        if !is_encoded {
+            return Ok(None);
+        }
+
+        let rows = match layout.rows(event) {
+            Ok(rows) => rows,
+            Err(reason) => {
+                let reason = format!("in {}, {reason}", layout.content.table);
+                return Ok(Some(unreadable(event.record, &reason)));
             }
         };
-
-        // Ask the source only at the first stop. It would not answer again before the catch-up has
-        // ended.
-        let was_stopped =
-            self.topics.states().get(&topic.remote.name).is_some_and(|it| it.needs_catch_up);
-        if !was_stopped && !can_read_again(&*self.context, &self.trail.topic).await {
-            // As above: the caller decides about a bad row, and any other failure is held here.
-            if error.kind == ErrorKind::Data {
-                return Err(error);
-            }
-            self.hold(event, &topic.layout, error);
-            return Ok(());
-        }
-
-        let layout = Arc::clone(&topic.layout);
-        let stop = TableStop { cause, entry: event.entry.clone(), layout };
-        self.stops.insert(topic.remote.name.clone(), stop);
-        self.topics.edit(&topic.remote.name, TopicState::stop);
-        Ok(())
+        Ok(match self.encode(event, &layout, &rows, remote.max_record_bytes).await {
+            Ok(_) => None,
+            Err(
+                EncodeFailure::Row(error)
+                | EncodeFailure::Schema(error)
+                | EncodeFailure::Other(error),
+            ) => Some(error),
+        })
     }
 
-    /// Lets the rows of a stopped table pass again. Its topic is reopened, because the limit may be
-    /// new.
-    pub(super) fn resume(&mut self, topic: &str) {
-        if self.stops.remove(topic).is_some() {
-            self.topics.open.remove(topic);
-        }
-    }
-
-    /// Resumes the tables whose causes are gone.
-    pub(super) async fn probe_stops(&mut self) -> Result<()> {
-        for (topic, stop) in self.stops.clone() {
-            if !self.topics.states().contains_key(&topic) || !self.is_rejected(&stop).await? {
-                self.resume(&topic);
-                self.publish_status();
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns true if a catch-up would still fail at the rejected row. Sends nothing.
-    ///
-    /// Returns false if the topic is gone or the row was deleted, because the cause is then gone
-    /// too.
-    async fn is_rejected(&mut self, stop: &TableStop) -> Result<bool> {
-        let TableStop { entry, layout, .. } = stop;
-        let Some(remote) = self.topics.cluster.describe(&layout.topic).await? else {
-            return Ok(false);
-        };
-
+    /// Returns true if a read would get past the row that a change leaves. The topic must be a compacted
+    /// copy, whose consumers need only the last record of each key.
+    pub(super) async fn accepts_new_row(&mut self, entry: &Entry<TrailItem>) -> Result<bool> {
         let Ok(event) = TrailChange::of(entry) else { return Ok(false) };
-        let Some(row) = layout.rows(&event).ok().and_then(ChangedRows::into_new_row) else {
+        let Some(layout) = self.layout(&event).await? else { return Ok(false) };
+        let remote = self.topics.cluster.describe(&layout.target).await?;
+        let Some(remote) = remote.filter(|it| it.keeps_only_latest()) else { return Ok(false) };
+        if self.topic_refusal(&layout, event.hw).await?.is_some() {
             return Ok(false);
-        };
-        Ok(self.encode(&event, layout, &row, remote.max_record_bytes).await.is_err())
+        }
+
+        Ok(match layout.rows(&event).map(ChangedRows::into_new_row) {
+            Ok(Some(row)) => {
+                self.encode(&event, &layout, &row, remote.max_record_bytes).await.is_ok()
+            }
+            // The row was deleted.
+            Ok(None) => true,
+            Err(_) => false,
+        })
     }
 }

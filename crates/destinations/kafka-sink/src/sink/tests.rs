@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use highwater_kafka_client::ReadRecord;
 use highwater_sink_conformance::{self as conformance, Scenario, Subject};
-use highwater_sink_task::Store;
+use highwater_sink_task::CopySink;
 use highwater_test_broker::{BrokerSettings, TestBroker};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -48,7 +48,7 @@ impl Subject for EmbeddedTopics {
         self.round += 1;
     }
 
-    fn store(&self) -> impl Store {
+    fn store(&self) -> impl CopySink {
         KafkaStore::new(self.settings())
     }
 

@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use highwater_cdc::batch::Gap;
 use highwater_connector::{ConnectorError, Generation};
 use highwater_kafka_client::OutgoingRecord;
 use highwater_sink_task::copy::{CopyEvent, Defect};
@@ -37,6 +38,8 @@ pub(super) struct TopicSet {
     pub(super) settings: Arc<KafkaSinkSettings>,
     pub(super) cluster: TargetCluster,
     pub(super) open: HashMap<Arc<str>, Arc<OpenTopic>>,
+    /// The tables that need a read, and have no topic yet.
+    pub(super) unread: BTreeSet<String>,
     states: BTreeMap<String, TopicState>,
     /// The topics whose states the next commit stores.
     changed: BTreeSet<String>,
@@ -54,7 +57,14 @@ impl TopicSet {
         states: BTreeMap<String, TopicState>,
     ) -> Self {
         let settings = Arc::clone(settings);
-        Self { settings, cluster, open: HashMap::new(), states, changed: BTreeSet::new() }
+        Self {
+            settings,
+            cluster,
+            open: HashMap::new(),
+            unread: BTreeSet::new(),
+            states,
+            changed: BTreeSet::new(),
+        }
     }
 
     pub(super) const fn states(&self) -> &BTreeMap<String, TopicState> {
@@ -101,6 +111,14 @@ impl TopicSet {
 
     pub(super) fn note_defect(&mut self, table: Option<&str>, defect: Defect) {
         self.note(table, &CopyEvent::Damaged(defect));
+    }
+
+    /// Notes that a table lacks changes which only a read can supply.
+    pub(super) fn note_gap(&mut self, table: &str) {
+        if self.states.values().all(|state| state.content.table != table) {
+            self.unread.insert(table.to_owned());
+        }
+        self.note(Some(table), &CopyEvent::Gap(Gap::NeedsSnapshot));
     }
 
     pub(super) fn has_changes(&self) -> bool {
@@ -233,6 +251,9 @@ impl TopicSet {
         // Only a state from `new_state` has no partitions yet.
         let is_new = state.partitions == 0;
         state.follow(content.clone());
+        if self.unread.remove(&content.table) {
+            state.apply(CopyEvent::Gap(Gap::NeedsSnapshot));
+        }
         // In a compacted topic, a key that moved would keep an old row in its former partition.
         if is_new || !remote.is_compacted {
             state.partitions = remote.partitions;

@@ -1,11 +1,10 @@
-//! Detects topics that were deleted or replaced, and requests snapshots of their tables.
+//! Detects topics that were deleted or replaced.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_sink_task::Round;
-use highwater_sink_task::copy::{CopyEvent, Defect, Rereads};
+use highwater_sink_task::copy::{CopyEvent, Defect};
 use tokio::time::Instant;
 
 use super::publisher::Publisher;
@@ -17,12 +16,11 @@ const INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) struct TopicUpkeep {
     due: Instant,
-    pub(super) rereads: Rereads,
 }
 
 impl Default for TopicUpkeep {
     fn default() -> Self {
-        Self { due: Instant::now() + INTERVAL / 2, rereads: Rereads::default() }
+        Self { due: Instant::now() + INTERVAL / 2 }
     }
 }
 
@@ -84,30 +82,5 @@ impl Publisher {
             |name, state| state.has_stale_adoption && !settings.is_adopted(name),
             |state| state.has_stale_adoption = false,
         );
-    }
-
-    /// Requests reads only for replaced and resumed topics, because consumers get every row of a read.
-    pub(super) async fn request_reads(&mut self, round: &Round) -> Result<()> {
-        let departed = self.reporter.departed_tables();
-        let mut wanted = BTreeMap::new();
-        for (topic, state) in self.topics.states() {
-            if let Some(defect) = state.reason_to_read(self.stops.contains_key(topic))
-                && !departed.contains(&state.content.table)
-                && !self.holds.contains(&state.content.table)
-            {
-                wanted.insert(state.content.table.clone(), defect);
-            }
-        }
-
-        let applied = round.checkpoints().get(&self.trail);
-        let next_offset = applied.and_then(|it| it.next_offset).unwrap_or(0);
-        let rereads = &mut self.upkeep.rereads;
-        let uncaptured =
-            rereads.request(&*self.context, &self.trail.topic, next_offset, &wanted).await?;
-        self.topics.edit_where(
-            |_, it| uncaptured.contains(&it.content.table) && !it.content.is_dropped,
-            |it| it.content.is_dropped = true,
-        );
-        Ok(())
     }
 }
