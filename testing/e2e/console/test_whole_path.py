@@ -131,7 +131,9 @@ class KeyboardPath(ConsoleTest):
         rejection = Response(422, body=[b"no such product"])
         self.receiver.respond = lambda request: rejection if b"rejected" in request.body else 200
         shop.insert("rejected")
-        self.open_problem(f"{shop.name}-webhook", "HTTP_SINK_RECORD_REJECTED")
+        self.follow("Overview", "body > header")
+        self.follow(f"{shop.name}-webhook", f"#connector-{shop.name}-webhook")
+        expect(self.page.locator("#status")).to_contain_text("public.orders is stopped by HTTP_SINK_RECORD_REJECTED")
         self.assert_accessible(self.page)
         shop.insert("after the failure")
         self.follow("See what the receiver answered")

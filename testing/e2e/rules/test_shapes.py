@@ -89,8 +89,12 @@ class Shapes(ShopTest):
         wait_until(f"the webhook has {text}", lambda: text in self.sent(), every=0.2, details=self.status)
         self.assertNotIn("SECRET", self.sent())
 
+    def gaps(self) -> list[tuple[str, str]]:
+        values = [it["value"] for it in self.receiver.accepted()]
+        return [(it["code"], it["source"]["table"]) for it in values if it["op"] == "gap"]
+
     def stop_people(self, mode: str) -> None:
-        """Drops the tested column, and expects one gap and the other table's rows."""
+        """Drops the tested column, and expects the other table's rows and no gap."""
         self.start(mode, ["people", "orders"], **{"http.max.concurrent.requests": "1"})
         self.streamed(hashed("SECRET-a"))
         self.sql("INSERT INTO orders VALUES (2, 'before the drop')")
@@ -100,8 +104,7 @@ class Shapes(ShopTest):
             ALTER TABLE people DROP region; INSERT INTO people (email, story) VALUES ('e', 'SECRET');
             INSERT INTO orders VALUES (3, 'after the drop')""")
         self.arrives("after the drop")
-        gaps = [it["value"] for it in self.receiver.accepted() if it["value"]["op"] == "gap"]
-        self.assertEqual([(it["code"], it["source"]["table"]) for it in gaps], [("SHAPE_NOT_APPLICABLE", "folk")])
+        self.assertEqual(self.gaps(), [])
         wait_until(
             "the status warns", lambda: "public.people is stopped" in self.status(), every=0.5, details=self.status
         )
@@ -130,6 +133,7 @@ class Shapes(ShopTest):
         wait_until("the warning outlasts the kill", lambda: remedy in self.status(), every=0.5, details=self.status)
         self.highwater("snapshot", "shop", "public.people")
         self.arrives("waits")
+        self.assertEqual(self.gaps(), [("SHAPE_NOT_APPLICABLE", "folk")])
         self.assertEqual([it for it in self.streamed("waits", "snapshot") if "code" in it], [])
         wait_until("the warning ends", lambda: "is stopped" not in self.status(), every=0.5, details=self.status)
 
@@ -141,14 +145,16 @@ class Shapes(ShopTest):
         self.arrives(hashed("SECRET-b"))
         wait_until("the warning ends", lambda: "is stopped" not in self.status(), every=0.5, details=self.status)
 
-    def test_a_corrected_rule_resumes_events_and_the_loss_stays_reported(self) -> None:
+    def test_a_corrected_rule_delivers_the_events_that_have_waited(self) -> None:
         self.stop_people("events")
         self.file.write_text(self.file.read_text().replace("region <>", "story <>"))
         self.apply("--yes")
         self.sql("INSERT INTO people (email, story) VALUES ('g', 'resumed')")
         self.arrives("resumed")
         wait_until("the stop ends", lambda: "is stopped" not in self.status(), every=0.5, details=self.status)
-        self.assertIn("missed changes of public.people", self.status())
+        self.assertIn(hashed("e"), self.sent())
+        self.assertEqual((self.gaps(), self.sent().count("after the drop")), ([], 1))
+        self.assertNotIn("missed changes", self.status())
 
     def test_a_renamed_table_keeps_its_rules_and_its_rows(self) -> None:
         self.start("copy", **{"http.max.concurrent.requests": "1"})

@@ -34,8 +34,8 @@ class OldRows(BusTest):
         self.reports(json.dumps(remedy)[1:-1])
         wait_until("the webhook has the mark", lambda: "tables continue" in self.sent())
         streamed = events_until(self.server, "shop-app", "tables continue")
-        for received in streamed, self.sent():
-            self.assertIn("SHAPE_NOT_APPLICABLE", received)
+        self.assertIn("SHAPE_NOT_APPLICABLE", streamed)
+        self.assertNotIn("SHAPE_NOT_APPLICABLE", self.sent())
 
         run(remedy)
         run("UPDATE notes SET body = 'again'")

@@ -104,7 +104,7 @@ class Delivery(HttpSinkTest):
         self.respond(respond)
         self.insert("first")
         self.create()
-        self.wait("the status shows it", lambda: re.search(r"HTTP 503.*Retry-After ends in 2\d{3} s", str(self.task())))
+        self.wait("the status shows it", lambda: re.search(r"HTTP 503.*pause ends in 2\d{3} s", str(self.task())))
         self.write([(2, "second")])
         self.wait("the record is queued", lambda: "2 waiting" in str(self.task()))
         self.stop()

@@ -1,4 +1,4 @@
-"""A copy whose requests replace documents gets whole rows, or is rejected or reported."""
+"""A copy whose requests replace documents gets whole rows, or is rejected, or its table stops."""
 
 # suite: full
 
@@ -69,7 +69,7 @@ class WholeRows(ShopTest):
         answer = self.server.request("PATCH", "/connectors/shop-search/config", {"http.method": "POST"})
         self.assertIn("REPLICA IDENTITY FULL", answer.body)
 
-    def test_capture_needs_the_identity_and_a_later_loss_is_reported(self):
+    def test_capture_needs_the_identity_and_a_later_partial_row_stops_its_table(self):
         command = ["capture", f"postgres://open@127.0.0.1:{self.cluster.port}/shop", "--count=0", "--webhook-mode=copy"]
         command += ["--webhook", self.receiver.origin, *(f"--webhook-set={key}={it}" for key, it in REPLACING.items())]
         self.run_printed_sql(self.highwater(*command, code=3))
@@ -84,8 +84,10 @@ class WholeRows(ShopTest):
         wait_until("the status warns", lambda: "updates of public.notes" in self.status("shop-webhook"))
 
         self.sql(f"INSERT INTO notes VALUES (1, 'New', {LONG}); UPDATE notes SET title = 'Partial'")
-        self.document("Partial")
-        wait_until("the status names the loss", lambda: "omitted values of body" in self.status("shop-webhook"))
+        wait_until("the table stops", lambda: "lacks the values of body" in self.status("shop-webhook"))
+        self.sql("UPDATE articles SET title = 'Other table'")
+        self.document("Other table")
+        self.assertNotIn("Partial", self.sent())
 
         self.run_printed_sql(self.server.run(["doctor"]).stdout)
         self.receiver.requests.clear()
@@ -126,4 +128,5 @@ class WholeRows(ShopTest):
         self.document("Draft")
 
         database.run("SET SESSION binlog_row_image = 'MINIMAL'; UPDATE shop.articles SET title = 'Partial'")
-        wait_until("the status names the loss", lambda: "omitted values of body" in self.status("search"))
+        wait_until("the table stops", lambda: "lacks the values of body" in self.status("search"))
+        self.assertNotIn("Partial", self.sent())

@@ -2,7 +2,7 @@
 
 The fixture is a data folder with a trail and stopped sinks. They have committed the changes that stopped two tables, so
 only their stored state tells of the stops. The rest of the trail has later rows, and an operator's snapshot of one
-of these tables.
+of these tables, at which that table gets the rows that have waited.
 """
 
 # suite: part=released/data/webhook full
@@ -12,9 +12,9 @@ from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
 
-from testing.released.destinations.copies import request_snapshots, require_stopped
+from testing.released.destinations.copies import request_snapshots, require_eventually, require_stopped
 from testing.released.harness import Highwater, main, pack, temporary_server, unpack
-from testing.released.pipelines.site import compare, keep_records
+from testing.released.pipelines.site import keep_records
 from testing.released.resume import ADMIN
 from testing.released.sinks import TRAIL, facts, start
 from testing.released.sql_sources import PostgresSource
@@ -40,8 +40,8 @@ UNDELIVERABLE = ";".join(f"UPDATE {table} SET note = 'entered'" for table in STO
 BEFORE_REPAIR = ";".join(f"INSERT INTO {table} VALUES (11, 'later')" for table in (*STOPPED, "orders"))
 AFTER_REPAIR = ";".join(f"INSERT INTO {table} VALUES (12, 'last')" for table in STOPPED)
 
-WITH_SNAPSHOT = ["orders c 11", "repaired r 1", "repaired r 11", "repaired c 12"]
-RECEIVED = {"plain": WITH_SNAPSHOT, "copy": WITH_SNAPSHOT, "events": ["orders c 11", "repaired c 12"]}
+WITH_SNAPSHOT = ["orders c 11", "repaired c 11", "repaired r 1", "repaired r 11", "repaired c 12"]
+RECEIVED = {"plain": WITH_SNAPSHOT, "copy": WITH_SNAPSHOT, "events": ["orders c 11", "repaired c 11", "repaired c 12"]}
 
 
 def received_rows(receiver: Receiver) -> list[str]:
@@ -60,7 +60,7 @@ def check(release: Path) -> Iterator[str]:
             receiver.reset()
             server.resume_connector(name, {"http.url": f"{receiver.origin}/"})
             server.wait_for_sink(name, TRAIL)
-            yield from compare(f"{name}: rows", expected, received_rows(receiver))
+            require_eventually(server, name, "rows", expected, lambda: received_rows(receiver))
 
             require_stopped(server, name, {"stopped"})
             if "public.stopped" not in facts(server, name).get("warnings", ""):

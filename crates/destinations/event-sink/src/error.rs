@@ -1,8 +1,9 @@
 //! The engine's errors and warning codes. A transport supplies the codes and remedies of failed deliveries.
 
 use highwater_cdc::decode::key_columns;
+use highwater_connector::remedy::Advice;
 use highwater_connector::text::row_data;
-use highwater_connector::{ConnectorError, ErrorKind, LogRecord, Problem};
+use highwater_connector::{ConnectorError, ErrorKind, LogRecord, Problem, advice};
 
 use crate::encode::decode;
 use crate::transport::{Failure, Transport};
@@ -13,12 +14,6 @@ pub const RECORDS_KEPT: &str =
 
 /// The code of the warnings that a receiver lacks changes.
 pub(crate) const RECEIVER_DIFFERS: &str = "WEBHOOK_COPY_DIFFERS";
-
-/// The code of the warnings about changes that a receiver of events will never get.
-pub(crate) const MISSED_CHANGES: &str = "EVENTS_MISSED";
-
-/// The code of the warning that a foreign key action has changed rows without a record.
-pub(crate) const UNLOGGED_CASCADE: &str = "MYSQL_CASCADE_NOT_LOGGED";
 
 const MAX_KEY_CHARS: usize = 200;
 
@@ -48,6 +43,17 @@ pub(crate) fn bad_record(
     why: &str,
 ) -> ConnectorError {
     transport.error(Failure::BadRecord, format!("{} {why}", describe(record)))
+}
+
+/// Returns the error that stops a table before a row erases the values of `columns` at the receiver.
+pub(crate) fn partial_row(table: &str, columns: &str, snapshot: &Advice) -> ConnectorError {
+    let what = format!("a row of {table} lacks the values of {columns}, which it would erase");
+    let remedy = advice!(
+        "make the source log whole rows (REPLICA IDENTITY FULL in PostgreSQL, binlog_row_image=FULL \
+         in MySQL, supplemental logging of all columns and cdc.lob.mode=reselect in Oracle), and \
+         {snapshot}"
+    );
+    ConnectorError::stop("PARTIAL_ROW", ErrorKind::Data, what, remedy).keeping(RECORDS_KEPT)
 }
 
 pub(crate) fn panicked() -> ConnectorError {

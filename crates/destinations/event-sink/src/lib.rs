@@ -12,7 +12,8 @@
 //!   names. It asks [`Addressing`] where each `message` goes.
 //! - `delivery` queues the messages, forms batches, retries them, and reports dead letters. `retry`
 //!   decides whether a failure counts against a record.
-//! - `task` joins the two for the worker. `manual` sends what an operator requests, and [`PageSender`]
+//! - `waiting` lets a table that cannot proceed wait in the trail, while the others continue.
+//! - `task` joins these for the worker. `manual` sends what an operator requests, and [`PageSender`]
 //!   sends messages that another crate has built.
 //!
 //! A transport decides what an answer means, and the engine what follows from it:
@@ -38,11 +39,12 @@ mod retry;
 mod settings;
 mod task;
 mod transport;
+mod waiting;
 
 pub use addressing::{
     Address, Addressing, Layout, OutboxFacts, RecordFacts, Route, Routing, RowFacts,
 };
-pub use delivery::{PageMessage, PageSender};
+pub use delivery::{PageMessage, PageRefusal, PageSender};
 pub use error::{RECORDS_KEPT, invalid_setting};
 pub use manual::{ManualSender, send_sample, send_test};
 pub use message::hashed_id;

@@ -53,7 +53,7 @@ impl ManualSender {
                 self.bad_record(record, &why)
             }
             EncodeError::Unshaped(error) => ConnectorError::from(error),
-            EncodeError::Stop(error) => error,
+            EncodeError::Partial(error) | EncodeError::Stop(error) => error,
         }
     }
 
@@ -74,7 +74,7 @@ impl ManualSender {
         let messages = self.encoder.encode(record, "", None).await;
         let messages = messages.map_err(|error| self.encode_failure(original, error))?;
         let Some(mut message) = messages.into_iter().next() else {
-            return Err(self.bad_record(original, "is not one that this webhook sends"));
+            return Err(self.bad_record(original, "is not one that this destination sends"));
         };
 
         if is_simple && let Some(change) = decode(original) {

@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::sync::OnceLock;
 
 use aws_lc_rs::digest;
 use base64::Engine as _;
@@ -36,10 +37,12 @@ pub(crate) struct Message {
     pub(crate) route: Route,
     /// The key after the sink's masks. `None` with transforms, which may hide any column.
     pub(crate) masked_key: Option<Bytes>,
-    /// The original record, kept for the dead-letter topic.
+    /// The record without its hidden values, kept for the dead-letter topic.
     pub(crate) record: LogRecord,
     /// The moment at which a batch with this message failed, if that batch was then split.
     pub(crate) failed: Mutex<Option<Moment>>,
+    /// The stopped table in whose lane of the queue the message is.
+    pub(crate) lane: OnceLock<String>,
 }
 
 /// The parts of a message that the receiver sees.
@@ -114,6 +117,7 @@ impl Message {
             masked_key,
             record: detached(record),
             failed: Mutex::default(),
+            lane: OnceLock::new(),
         }
     }
 

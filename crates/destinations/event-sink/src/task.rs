@@ -1,21 +1,26 @@
 //! The sink task. Its `put` method only queues records, which are sent in the background.
 //! Waiting for a slow request could make the task miss its consumer group's poll deadline.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use highwater_cdc::rules::shape::ShapeRule;
 use highwater_connector::{
-    Begin, ConnectorError, Fact, LogRecord, RebuildLedger, RebuildStore, SinkContext, SinkFailure,
-    SinkOffsets, SinkProgress, SinkRecord, SinkTask, TopicPartition, schema_topic,
+    Begin, ConnectorError, Fact, LogRecord, SinkContext, SinkFailure, SinkOffsets, SinkProgress,
+    SinkRecord, SinkTask, TopicPartition, schema_topic,
 };
+use highwater_sink_task::waits::{Effect, Reach, StopKind, Subject};
 use tokio::time::{Instant, sleep};
 
-use crate::delivery::{Engine, EngineState};
+use crate::delivery::{Engine, EngineState, OnRefusal};
 use crate::encode::{EncodeError, Encoder};
 use crate::settings::{EventSettings, Mode};
 use crate::transport::{Failure, Transport};
+use crate::waiting::ledger::{self, Ledger};
+use crate::waiting::{Loss, Opening, Pass, Standing};
 
 /// The time that requests in flight get to finish when the task stops or loses partitions.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -28,6 +33,10 @@ pub struct EventTask {
     topic_ids: HashMap<Arc<str>, String>,
     /// The topics that hold database changes, whose receivers know gap records.
     trails: HashSet<Arc<str>>,
+    /// The waiting tables of each open partition. Empty if the worker cannot store their positions.
+    passes: BTreeMap<TopicPartition, Pass>,
+    /// Whether the worker closes the partitions only because the task has asked for a new pass.
+    is_reopening: AtomicBool,
     /// The delivery engine. `None` before `start` and after `stop`.
     engine: Option<Arc<Engine>>,
 }
@@ -49,6 +58,8 @@ impl EventTask {
             encoder,
             topic_ids: HashMap::new(),
             trails: HashSet::new(),
+            passes: BTreeMap::new(),
+            is_reopening: AtomicBool::new(false),
             engine: None,
         })
     }
@@ -65,7 +76,7 @@ impl EventTask {
         let receiver = self.transport.receiver();
         let wait = match state.requested_wait().as_secs() {
             0 => String::new(),
-            seconds => format!("; Retry-After ends in {seconds} s"),
+            seconds => format!("; the requested pause ends in {seconds} s"),
         };
         Some(format!("a request to {receiver} has been failing since {since:.0}: {cause}{wait}"))
     }
@@ -76,26 +87,151 @@ impl EventTask {
             engine.cancel();
         }
     }
-}
 
-/// Returns the worker's storage for stopped tables.
-fn stop_store(context: &dyn SinkContext) -> Option<&dyn RebuildStore> {
-    context.removal_evidence()?.rebuild_store()
-}
+    /// Begins a pass through each partition, at the first record that one of its tables needs.
+    async fn open_passes(
+        &mut self,
+        engine: &Engine,
+        partitions: &SinkOffsets,
+    ) -> Result<(), ConnectorError> {
+        let context = &*engine.context;
+        let Some(store) = ledger::store_of(context) else { return Ok(()) };
+        let ledger = Ledger::read(store).await?;
 
-/// Stores the stopped tables if they have changed. This must precede the commit of the record that
-/// changed them, because no later run would see that record.
-async fn store_stops(
-    encoder: &mut Encoder,
-    context: &dyn SinkContext,
-) -> Result<(), ConnectorError> {
-    if let Some(stopped) = encoder.stops.take_unstored()
-        && let Some(store) = stop_store(context)
-    {
-        let replace = |ledger: &mut RebuildLedger| ledger.stopped.clone_from(&stopped);
-        store.edit_rebuilds(&replace).await?;
+        for (partition, &group_offset) in partitions {
+            let is_trail = self.trails.contains(&partition.topic);
+            if is_trail {
+                self.encoder.notes.recall(&ledger.of_encoder, &self.settings);
+                self.encoder.notes.source = store.pipeline_of(&partition.topic).await;
+            }
+
+            let earlier = self.passes.remove(partition);
+            let handover = earlier.map(|pass| pass.hand_over(&mut engine.state().queue));
+            let topic_id = topic_id(&self.topic_ids, partition);
+            let keeps_rows = self.settings.keeps_rows();
+            let opening = Opening { partition, topic_id, group_offset, is_trail, keeps_rows };
+            let (pass, loss) =
+                Pass::open(context, opening, &ledger, handover.unwrap_or_default()).await?;
+            self.passes.insert(partition.clone(), pass);
+
+            if let Some(Loss { tables, offsets }) = loss {
+                for table in tables {
+                    self.encoder.note_lost_records("table", &table, offsets.end);
+                }
+                if !offsets.is_empty()
+                    && let Some(gap) = self.encoder.gap(partition, offsets, topic_id)
+                {
+                    engine.state().queue.push(gap);
+                }
+            }
+        }
+        self.store_notes(context).await
     }
-    Ok(())
+
+    /// Stores the encoder's notes if they have changed. This must precede the commit of the record
+    /// that changed them, because no later run would see that record.
+    async fn store_notes(&mut self, context: &dyn SinkContext) -> Result<(), ConnectorError> {
+        match self.encoder.notes.take_unstored() {
+            Some(entries) => Ledger::store_of_encoder(context, &entries).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Stops the tables whose requests the receiver has refused since the last call.
+    async fn park_refused(&mut self, engine: &Arc<Engine>) {
+        let refusals = std::mem::take(&mut engine.state().refusals);
+        for refusal in refusals {
+            if let Some(pass) = self.passes.get_mut(&refusal.message.record.from)
+                && let Err(error) = pass.park(engine, refusal).await
+            {
+                engine.state().failure.get_or_insert(error);
+            }
+        }
+    }
+
+    /// Returns true if a new pass must follow as soon as the queue is empty.
+    fn has_outdated_pass(&self, state: &EngineState) -> bool {
+        self.passes.values().any(|pass| pass.is_outdated(&state.queue))
+    }
+
+    /// Queues a record's messages, unless its table has it already, or must wait.
+    async fn accept(&mut self, engine: &Engine, record: &SinkRecord) -> Result<(), ConnectorError> {
+        let LogRecord { from, offset, .. } = &record.original;
+        let context = &*engine.context;
+        let Some(pass) = self.passes.get_mut(from) else {
+            return self.enqueue(engine, record, None).await;
+        };
+        let mut subject = match pass.screen(context, &record.original).await? {
+            Standing::Due => return self.enqueue(engine, record, None).await,
+            Standing::Passed => return Ok(()),
+            Standing::Lacking(subject) => subject,
+        };
+
+        // A snapshot replaces no change if the rules fail for its rows too.
+        if subject.effect == Effect::RequestedRead
+            && !self.encoder.fits(&record.original, context.side_topics()).await?
+        {
+            subject = Arc::new(Subject { effect: Effect::Other, ..Subject::clone(&subject) });
+        }
+
+        let table = &subject.table.name;
+        let cause = pass.cause_of(&subject, *offset);
+        if let Some(cause) = &cause
+            && !(pass.may_use_lane(table) && engine.state().lane_has_room(from, cause))
+        {
+            engine.state().queue.close_lane(from, cause);
+            pass.withhold(table, *offset);
+            return Ok(());
+        }
+        self.enqueue(engine, record, cause.as_deref()).await
+    }
+
+    /// Encodes a record, and adds its messages to the queue, or to the lane of a stopped table.
+    async fn enqueue(
+        &mut self,
+        engine: &Engine,
+        record: &SinkRecord,
+        lane: Option<&str>,
+    ) -> Result<(), ConnectorError> {
+        let original = &record.original;
+        let context = &*engine.context;
+        let topic_id = topic_id(&self.topic_ids, &original.from);
+        let (error, unshaped) =
+            match self.encoder.encode(record, topic_id, context.side_topics()).await {
+                Ok(messages) => {
+                    engine.state().enqueue(messages, lane);
+                    return Ok(());
+                }
+                Err(EncodeError::BadRecord(why)) => return engine.report(record, &why).await,
+                Err(EncodeError::BadShaped(letter, why)) => {
+                    return engine.report(&SinkRecord::raw(*letter), &why).await;
+                }
+                Err(EncodeError::Stop(error)) => return Err(error),
+                Err(EncodeError::Partial(error)) => (error, None),
+                Err(EncodeError::Unshaped(error)) => {
+                    (self.encoder.stop_error(original, &error), Some(error))
+                }
+            };
+
+        let Some(pass) = self.passes.get_mut(&original.from) else { return Err(error) };
+        if let Some(lane) = lane {
+            engine.state().queue.close_lane(&original.from, lane);
+        }
+        let is_review = unshaped.as_ref().is_some_and(|error| error.rule == ShapeRule::New);
+        let kind = if is_review { StopKind::Review } else { StopKind::Rules(Reach::Table) };
+        // A partial row needs no gap, because the snapshot that follows has all of its values.
+        if pass.stop(context, original, kind, error).await?
+            && let Some(error) = unshaped
+        {
+            let gap = self.encoder.give_up(original, error, topic_id)?;
+            engine.state().enqueue(Vec::from_iter(gap), lane);
+        }
+        Ok(())
+    }
+}
+
+fn topic_id<'a>(ids: &'a HashMap<Arc<str>, String>, partition: &TopicPartition) -> &'a str {
+    ids.get(&partition.topic).map_or("", String::as_str)
 }
 
 /// Cancels the task's requests. This is needed because the worker drops a task that does not
@@ -110,13 +246,24 @@ impl Drop for EventTask {
 impl SinkTask for EventTask {
     async fn start(&mut self, context: Arc<dyn SinkContext>) -> Result<(), ConnectorError> {
         let allows_repeats = !self.settings.keeps_rows();
-        self.engine = Some(Engine::new(Arc::clone(&self.transport), context, allows_repeats));
+        // A single request at a time and a message key both promise an order across tables.
+        let may_overtake =
+            self.transport.limits().requests > 1 && self.settings.message_keys.is_empty();
+        let on_refusal = match ledger::store_of(&*context) {
+            Some(_) if may_overtake => OnRefusal::StopTable,
+            _ => OnRefusal::Wait,
+        };
+        let transport = Arc::clone(&self.transport);
+        self.engine = Some(Engine::new(transport, context, allows_repeats, on_refusal));
         Ok(())
     }
 
     async fn open(&mut self, partitions: &SinkOffsets) -> Result<(), ConnectorError> {
-        let Some(engine) = &self.engine else { return Ok(()) };
-        self.encoder.drift.is_resumed |= partitions.values().any(|offset| *offset > 0);
+        let Some(engine) = self.engine.clone() else { return Ok(()) };
+        if !std::mem::take(self.is_reopening.get_mut()) {
+            self.encoder.drift.is_resumed |= partitions.values().any(|offset| *offset > 0);
+        }
+
         let mut topics: Vec<_> = partitions.keys().map(|partition| &partition.topic).collect();
         topics.dedup();
         for topic in topics {
@@ -128,19 +275,17 @@ impl SinkTask for EventTask {
             if let Some(topics) = engine.context.side_topics() {
                 self.encoder.open(topic, topics).await?;
             }
-            if self.trails.contains(topic)
-                && let Some(store) = stop_store(&*engine.context)
-            {
-                // An empty edit reads the stored ledger.
-                let ledger = store.edit_rebuilds(&|_| {}).await?;
-                self.encoder.stops.recall(&ledger.stopped, &self.settings);
-                self.encoder.stops.source = store.pipeline_of(topic).await;
-            }
         }
-        store_stops(&mut self.encoder, &*engine.context).await
+        self.open_passes(&engine, partitions).await?;
+        engine.change(|_| {});
+        Ok(())
     }
 
-    fn begin(&self, _partition: &TopicPartition) -> Begin {
+    fn begin(&self, partition: &TopicPartition) -> Begin {
+        // Any other answer would make the worker replace the start of a replay.
+        if self.passes.get(partition).is_some_and(|pass| pass.is_rewound) {
+            return Begin::Earliest;
+        }
         match self.settings.mode {
             Some(Mode::Events) => Begin::Now,
             Some(Mode::Copy) => Begin::Complete,
@@ -157,8 +302,14 @@ impl SinkTask for EventTask {
         if to <= from {
             return Ok(());
         }
-        self.encoder.note_lost_records(&partition.topic, to);
-        let topic_id = self.topic_ids.get(&partition.topic).map_or("", String::as_str);
+        // The next task finds the tables that have lost records, and reports their gap.
+        if self.passes.get(partition).is_some_and(|pass| pass.replays(from)) {
+            let what = "retention deleted records that a table waited for".to_owned();
+            return Err(self.transport.error(Failure::Unavailable, what));
+        }
+
+        self.encoder.note_lost_records("topic", &partition.topic, to);
+        let topic_id = topic_id(&self.topic_ids, partition);
         if self.trails.contains(&partition.topic)
             && let Some(gap) = self.encoder.gap(partition, from..to, topic_id)
         {
@@ -172,36 +323,22 @@ impl SinkTask for EventTask {
     }
 
     async fn put(&mut self, records: &[SinkRecord]) -> Result<usize, ConnectorError> {
-        let Some(engine) = &self.engine else { return Ok(0) };
+        let Some(engine) = self.engine.clone() else { return Ok(0) };
+        self.park_refused(&engine).await;
+        // While a request fails, only further ones can show whether its record is at fault.
+        let is_draining = {
+            let state = engine.state();
+            self.has_outdated_pass(&state) && state.oldest_failure().is_none()
+        };
+
         let mut accepted = 0;
         for record in records {
-            if engine.state().queue.is_full() {
+            if is_draining || engine.state().queue.is_full() {
                 break;
             }
 
-            let topic_id =
-                self.topic_ids.get(&record.original.from.topic).map_or("", String::as_str);
-            let queued =
-                match self.encoder.encode(record, topic_id, engine.context.side_topics()).await {
-                    Ok(messages) if messages.is_empty() => {
-                        engine.state().note_left_out();
-                        Ok(())
-                    }
-                    Ok(messages) => {
-                        messages.into_iter().for_each(|message| engine.state().queue.push(message));
-                        Ok(())
-                    }
-                    Err(EncodeError::BadRecord(why)) => engine.report(record, &why).await,
-                    Err(EncodeError::BadShaped(letter, why)) => {
-                        engine.report(&SinkRecord::raw(*letter), &why).await
-                    }
-                    Err(EncodeError::Unshaped(error)) => {
-                        let gap = self.encoder.stop_table(&record.original, error, topic_id);
-                        gap.map(|gap| gap.into_iter().for_each(|it| engine.state().queue.push(it)))
-                    }
-                    Err(EncodeError::Stop(error)) => Err(error),
-                };
-            let stored = store_stops(&mut self.encoder, &*engine.context).await;
+            let queued = self.accept(&engine, record).await;
+            let stored = self.store_notes(&*engine.context).await;
             if let Err(error) = queued.and(stored) {
                 // Unlike an error from `put`, this lets the requests in flight finish.
                 engine.state().failure.get_or_insert(error);
@@ -216,11 +353,31 @@ impl SinkTask for EventTask {
     }
 
     async fn pre_commit(&mut self, accepted: &SinkOffsets) -> Result<SinkOffsets, ConnectorError> {
-        Ok(self.engine.as_ref().map(|it| it.state().queue.durable(accepted)).unwrap_or_default())
+        let Some(engine) = self.engine.clone() else { return Ok(SinkOffsets::new()) };
+        self.park_refused(&engine).await;
+        engine.change(|_| {});
+
+        let durable = engine.state().queue.durable(accepted);
+        for (partition, offset) in &durable {
+            if let Some(pass) = self.passes.get_mut(partition) {
+                pass.advance(&*engine.context, *offset).await?;
+            }
+        }
+        Ok(durable)
     }
 
     fn progress(&self, accepted: &SinkOffsets) -> Option<SinkProgress> {
-        Some(self.engine.as_ref()?.state().progress(accepted))
+        let progress = self.engine.as_ref()?.state().progress(accepted);
+        let needed_from = self.passes.values().filter_map(Pass::needed_from).min();
+        Some(SinkProgress { needed_from, ..progress })
+    }
+
+    fn needs_reopening(&self) -> bool {
+        let Some(engine) = &self.engine else { return false };
+        let state = engine.state();
+        let is_due = state.queue.len() == 0 && self.has_outdated_pass(&state);
+        self.is_reopening.store(is_due, Ordering::Relaxed);
+        is_due
     }
 
     fn trouble(&self) -> Option<SinkFailure> {
@@ -246,7 +403,20 @@ impl SinkTask for EventTask {
     }
 
     async fn close(&mut self, partitions: &[TopicPartition]) {
+        // The next pass takes the stops and their lanes over.
+        if *self.is_reopening.get_mut() {
+            return;
+        }
+
         self.change(|state| state.close(partitions));
+        let Some(engine) = self.engine.clone() else { return };
+        for partition in partitions {
+            if let Some(pass) = self.passes.remove(partition)
+                && let Err(error) = pass.close(&*engine.context).await
+            {
+                tracing::warn!(%error, "the end of a replay was not stored");
+            }
+        }
     }
 
     async fn stop(&mut self) {
@@ -262,7 +432,7 @@ impl SinkTask for EventTask {
         let counts = format!("{delivered} delivered, {rejected} rejected, {waiting} waiting");
         match self.describe_oldest_failure(&state) {
             Some(failing) => format!("Retrying: {failing}; {counts}"),
-            None => format!("Posting to {}: {counts}", self.transport.receiver()),
+            None => format!("Sending to {}: {counts}", self.transport.receiver()),
         }
     }
 
@@ -276,20 +446,15 @@ impl SinkTask for EventTask {
             ("waiting", state.queue.len().to_string()),
         ];
 
-        let stopped: Vec<_> =
-            self.encoder.stopped_tables().into_iter().map(|(table, _)| table).collect();
-        if !stopped.is_empty() {
-            facts.push(("tables_stopped", stopped.join(", ")));
+        for pass in self.passes.values() {
+            pass.status().add_facts(&mut facts, |_| false);
         }
-
-        for warning in self.encoder.warnings().into_iter().chain(self.encoder.unreviewed_columns())
-        {
+        for warning in self.encoder.warnings() {
             warning.report(&mut facts);
         }
         let drift: Vec<_> = self.encoder.drift.warnings.iter().map(|it| it.as_str()).collect();
         facts.extend((!drift.is_empty()).then(|| ("receiver_differs", drift.join("; "))));
-        let missed: Vec<_> = self.encoder.missed.warnings.keys().map(String::as_str).collect();
-        facts.extend((!missed.is_empty()).then(|| ("missed_changes", missed.join("; "))));
+        facts.extend(self.encoder.missed.fact());
         facts
     }
 }

@@ -48,6 +48,7 @@ pub use allowed_urls::{ALLOWED_URLS, AllowedUrls};
 use client::Client;
 pub use deletes::{COLLECTION_REMEDY, deletes_collection};
 pub use documents::{DOCUMENT_KEYS, DocumentSender, DocumentSettings, DocumentWrite, UrlCheck};
+pub use highwater_event_sink::PageRefusal;
 use settings::{MASKS, RULES, Settings, json_list};
 
 /// The webhook plugin.
@@ -100,6 +101,11 @@ impl SinkConnector for HttpSink {
             rules: json_list(config, RULES).ok()?,
             masks: json_list(config, MASKS).ok()?,
         })
+    }
+
+    fn is_refillable(&self, _config: &Config) -> bool {
+        // A receiver may act on each change, also if it keeps a copy.
+        false
     }
 
     fn replay(&self, config: &Config) -> Replay {

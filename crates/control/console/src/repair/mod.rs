@@ -15,6 +15,7 @@ use highwater_access::sees_row_data;
 use highwater_api::health::DoctorReport;
 use highwater_api::overview::ConnectorOverview;
 use highwater_cdc::skip::{SKIP_ROWS, SkipList};
+use highwater_cdc::source::warning_code::TABLE_STOPPED;
 use highwater_connector::remedy::{Advice, Setting};
 use highwater_pipeline_traits::text::or_dash;
 use serde::{Deserialize, Serialize};
@@ -89,6 +90,13 @@ async fn find_requested_offer(
     let mut offers = RemediedProblem::of(&connector.error).offers(name);
     offers.extend(RemediedProblem::of(&connector.hold).offers(name));
     offers.extend(stale_snapshot(connector).map(|action| Offer { action, problem: None }));
+    for warning in &connector.warning_details {
+        if warning.code.as_deref() == Some(TABLE_STOPPED) {
+            let stop =
+                json!({ "code": TABLE_STOPPED, "do": warning.text, "advised": warning.advised });
+            offers.extend(RemediedProblem::of(stop).offers(name));
+        }
+    }
 
     // The doctor logs in to every source, so it is asked last.
     if visit.field("from") == "doctor" && !offers.iter().any(is_requested) {

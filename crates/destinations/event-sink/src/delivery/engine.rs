@@ -1,7 +1,8 @@
 //! Delivers batches of records in the background and retries failed requests. A batch that is
-//! rejected or keeps failing is split repeatedly, to find the record that causes it.
+//! rejected or keeps failing is split repeatedly, to find the record that causes it. [`OnRefusal`] says
+//! what follows for that record, unless it is skipped.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -18,6 +19,7 @@ use tracing::Instrument as _;
 use super::outage::{Outage, Requests};
 use super::queue::{Batch, Queue};
 use super::recent::RecentRequest;
+use crate::encode::decode;
 use crate::error;
 use crate::message::Message;
 use crate::request::{Purpose, Request, Sent};
@@ -39,12 +41,38 @@ const SPLIT_AFTER: u64 = 3;
 /// The number of failures after which the notice of a gap is dropped, without other evidence.
 const NOTICE_ATTEMPTS: u64 = 20;
 
+/// The time for which a request fails while others succeed, before its table stops.
+const STOP_AFTER: Duration = Duration::from_secs(10);
+
+/// The most unanswered messages of a page that are postponed without proof that the receiver works.
+const MAX_UNPROVEN: usize = 16;
+
+/// The consequence of a record that the receiver refuses while it accepts others.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OnRefusal {
+    /// A failing request is retried in the queue, and a rejection ends the task.
+    Wait,
+    /// The request is retried, and the task moves its table into a lane.
+    StopTable,
+    /// A failing request ends, because the sender of its page retries it later.
+    Postpone,
+}
+
+/// A message that the receiver refuses, which the task or the sender of its page must see to.
+pub(crate) struct Refusal {
+    pub(crate) message: Arc<Message>,
+    pub(crate) error: ConnectorError,
+    /// Whether the message is a bad record, as opposed to one whose request keeps failing.
+    pub(crate) is_rejection: bool,
+}
+
 /// Runs the deliveries of one task, within its limit on concurrent requests.
 pub(crate) struct Engine {
     pub(super) transport: Arc<dyn Transport>,
     pub(crate) context: Arc<dyn SinkContext>,
     /// Whether an operator may send a recent request again.
     pub(super) allows_repeats: bool,
+    on_refusal: OnRefusal,
     limits: Limits,
     policy: RetryPolicy,
     /// One permit for each request in flight.
@@ -75,12 +103,14 @@ pub(crate) struct EngineState {
     pub(crate) delivered: usize,
     pub(crate) rejected: u64,
     pub(crate) retries: u64,
-    consecutive_rejections: u64,
+    pub(crate) refusals: Vec<Refusal>,
+    /// The records that were skipped since the last success. A retried one counts once.
+    rejected_in_a_row: HashSet<String>,
 }
 
 /// The delivery of one batch. Dropping it cancels its request.
 struct Delivery {
-    partition: TopicPartition,
+    first: Arc<Message>,
     /// The time at which the current request first failed, and the cause of its latest failure.
     /// `None` if the request has not failed.
     failing: Option<(Timestamp, String)>,
@@ -104,7 +134,7 @@ impl EngineState {
     /// first time.
     pub(crate) fn is_sending(&self, partitions: &[TopicPartition]) -> bool {
         let mut deliveries =
-            self.deliveries.values().filter(|delivery| partitions.contains(&delivery.partition));
+            self.deliveries.values().filter(|it| partitions.contains(&it.first.record.from));
         deliveries
             .any(|delivery| delivery.is_in_flight || delivery.failing.is_none() && self.may_send())
     }
@@ -117,13 +147,31 @@ impl EngineState {
     }
 
     /// Returns the first failure's time and the latest cause, of the request that has failed for longest.
+    /// The status of a stopped table reports the requests in its lane.
     pub(crate) fn oldest_failure(&self) -> Option<&(Timestamp, String)> {
-        self.deliveries.values().filter_map(|delivery| delivery.failing.as_ref()).min()
+        let deliveries = self.deliveries.values().filter(|it| it.first.lane.get().is_none());
+        deliveries.filter_map(|delivery| delivery.failing.as_ref()).min()
     }
 
-    /// Notes a record that has no message, because the rules or the mode exclude it.
-    pub(crate) const fn note_left_out(&mut self) {
-        self.outage.note_left_out();
+    /// Returns true if a stopped table's next record may enter its lane. Once no request in the lane
+    /// fails, the lane must become empty, so that the table can continue.
+    pub(crate) fn lane_has_room(&self, partition: &TopicPartition, table: &str) -> bool {
+        let mut failing = self.deliveries.values().filter(|it| it.failing.is_some());
+        self.queue.lane_has_room(partition, table)
+            && failing.any(|it| it.first.lane.get().is_some_and(|lane| lane == table))
+    }
+
+    /// Queues a record's messages. It has none if the rules or the mode exclude it.
+    pub(crate) fn enqueue(&mut self, messages: Vec<Message>, lane: Option<&str>) {
+        if messages.is_empty() {
+            self.outage.note_left_out();
+        }
+        for message in messages {
+            match lane {
+                Some(table) => self.queue.push_to_lane(message, table),
+                None => self.queue.push(message),
+            }
+        }
     }
 
     /// Returns the part of the `accepted` records that the receiver has confirmed.
@@ -139,7 +187,8 @@ impl EngineState {
     /// Drops the messages of these partitions, and cancels their requests.
     pub(crate) fn close(&mut self, partitions: &[TopicPartition]) {
         self.queue.close(partitions);
-        self.deliveries.retain(|_, delivery| !partitions.contains(&delivery.partition));
+        self.deliveries.retain(|_, delivery| !partitions.contains(&delivery.first.record.from));
+        self.refusals.retain(|refusal| !partitions.contains(&refusal.message.record.from));
     }
 
     /// Returns the number of deliveries that have not failed yet.
@@ -157,6 +206,7 @@ impl Engine {
         transport: Arc<dyn Transport>,
         context: Arc<dyn SinkContext>,
         allows_repeats: bool,
+        on_refusal: OnRefusal,
     ) -> Arc<Self> {
         let limits = transport.limits();
         let state = EngineState {
@@ -173,13 +223,15 @@ impl Engine {
             delivered: 0,
             rejected: 0,
             retries: 0,
-            consecutive_rejections: 0,
+            refusals: Vec::new(),
+            rejected_in_a_row: HashSet::new(),
         };
         Arc::new(Self {
             policy: transport.retry_policy(),
             transport,
             context,
             allows_repeats,
+            on_refusal,
             limits,
             slots: Semaphore::new(limits.requests),
             retry_slots: Semaphore::new((limits.requests / 2).max(1)),
@@ -204,15 +256,19 @@ impl Engine {
         let mut state = self.state();
         change(&mut state);
         let now = Instant::now();
-        while state.may_send()
+        // Until the task has stopped a rejected table, its further messages would be rejected too.
+        let awaits_task =
+            state.refusals.iter().any(|it| it.is_rejection && it.message.lane.get().is_none());
+        while !awaits_task
+            && state.may_send()
             && state.first_attempts() < self.limits.requests
             && let Some(batch) = state.queue.take(now)
         {
             state.serial += 1;
             let serial = state.serial;
-            let partition = batch[0].record.from.clone();
+            let first = Arc::clone(&batch[0]);
             let task = tokio::spawn(Arc::clone(self).run(serial, batch).in_current_span());
-            let delivery = Delivery { partition, failing: None, is_in_flight: false, task };
+            let delivery = Delivery { first, failing: None, is_in_flight: false, task };
             state.deliveries.insert(serial, delivery);
         }
 
@@ -255,6 +311,7 @@ impl Engine {
         // A batch that was split continues from the earliest failure of its messages.
         let mut failures =
             Failures::new(batch.iter().map(|message| *message.failed.lock()).min().flatten());
+        let began = Instant::now();
         loop {
             let (outcome, attempt) = self.attempt(serial, &request, &mut failures).await;
             let cause = attempt.error.unwrap_or_default();
@@ -265,11 +322,12 @@ impl Engine {
                 || failures.total >= SPLIT_AFTER
                     && !failures.lacks_target()
                     && outcome.cause().is_some_and(Cause::may_concern_record);
-            match (outcome, batch) {
+            let is_settled = match (outcome, batch) {
                 (Outcome::Accepted, _) => {
                     let mut state = self.state();
                     state.delivered += batch.len();
-                    state.consecutive_rejections = 0;
+                    state.rejected_in_a_row.clear();
+                    true
                 }
                 // The status warns of the gap in any case.
                 _ if is_notice && self.should_drop_notice(outcome, &failures) => {
@@ -278,6 +336,7 @@ impl Engine {
                         cause,
                         "the receiver did not accept the notice of a gap"
                     );
+                    true
                 }
                 (Outcome::Refused(_), _) => {
                     let failure = Failure::Refused { status: attempt.status };
@@ -288,7 +347,7 @@ impl Engine {
                 (_, [message]) if is_exhausted && !is_notice => {
                     let count = failures.total;
                     let why = format!("was not accepted by {receiver} at attempt {count}: {cause}");
-                    self.report(&SinkRecord::raw(message.record.clone()), &why).await?;
+                    self.skip(message, &why).await?
                 }
                 // A batch of several messages is halved, to find the record at fault.
                 (_, [_, _, ..])
@@ -299,14 +358,67 @@ impl Engine {
                     self.state().queue.split(batch);
                     return Ok(());
                 }
-                _ => {
-                    self.postpone(serial, cause);
-                    sleep(backoff.next_delay()).await;
-                    continue;
+                (_, [message]) if is_suspect && !is_notice => {
+                    self.suspect(message, &cause, (outcome, &failures), began)
                 }
+                _ => false,
+            };
+            if is_settled {
+                self.state().queue.complete(batch);
+                return Ok(());
             }
-            self.state().queue.complete(batch);
-            return Ok(());
+            self.postpone(serial, cause);
+            sleep(backoff.next_delay()).await;
+        }
+    }
+
+    /// Handles a message that keeps failing. Returns true if its delivery ends.
+    fn suspect(
+        &self,
+        message: &Arc<Message>,
+        cause: &str,
+        (outcome, failures): (Outcome, &Failures),
+        began: Instant,
+    ) -> bool {
+        let is_proven = failures.counted >= SPLIT_AFTER;
+        let is_refused = match self.on_refusal {
+            OnRefusal::Wait => false,
+            OnRefusal::StopTable => {
+                is_proven && began.elapsed() >= STOP_AFTER && self.can_stop_table(message)
+            }
+            // The next page, which could prove that the receiver works, follows only after this one.
+            OnRefusal::Postpone => {
+                is_proven
+                    || matches!(outcome.cause(), Some(Cause::Other(_)))
+                        && self.state().queue.len() <= MAX_UNPROVEN
+            }
+        };
+        if !is_refused {
+            return false;
+        }
+
+        let is_postponed = self.on_refusal == OnRefusal::Postpone;
+        let request = if is_postponed { "its request" } else { &error::describe(&message.record) };
+        let what = format!("{request} keeps failing at {}: {cause}", self.transport.receiver());
+        self.refuse(message, self.transport.error(Failure::Unavailable, what), false);
+        is_postponed
+    }
+
+    /// Returns true for a change in a trail, where its table can wait.
+    fn can_stop_table(&self, Message { record, .. }: &Message) -> bool {
+        self.on_refusal == OnRefusal::StopTable
+            && decode(record).is_some_and(|change| {
+                change.table.is_some() && change.server() == Some(&*record.from.topic)
+            })
+    }
+
+    fn refuse(&self, message: &Arc<Message>, error: ConnectorError, is_rejection: bool) {
+        let mut state = self.state();
+        state.refusals.retain(|earlier| !Arc::ptr_eq(&earlier.message, message));
+        state.refusals.push(Refusal { message: Arc::clone(message), error, is_rejection });
+        // The task stops the table when the worker next calls it.
+        if self.on_refusal == OnRefusal::StopTable && message.lane.get().is_none() {
+            self.context.request_commit();
         }
     }
 
@@ -398,23 +510,46 @@ impl Engine {
         });
     }
 
-    /// Reports a rejected record. Fails if too many records in a row were rejected.
-    async fn reject(&self, message: &Message, cause: &str) -> Result<(), ConnectorError> {
+    /// Skips a rejected record as [`Self::skip`] does. Fails if too many records in a row were skipped.
+    async fn reject(&self, message: &Arc<Message>, cause: &str) -> Result<bool, ConnectorError> {
         let receiver = self.transport.receiver();
-        let count = {
+        // A page's message has a new id at each retry, but its address belongs to it alone.
+        let address = message.route.address.target.as_deref();
+        let name =
+            address.filter(|_| self.on_refusal == OnRefusal::Postpone).unwrap_or(&message.id);
+        if let Some(limit) = self.policy.max_rejections {
             let mut state = self.state();
-            state.consecutive_rejections += 1;
-            state.consecutive_rejections
-        };
-        if self.policy.max_rejections.is_some_and(|limit| count > limit) {
-            let what = format!(
-                "{receiver} rejected {count} records in a row, the last with {cause}, so the cause is \
-                 probably not in the records"
-            );
-            return Err(self.transport.error(Failure::RejectsAll, what));
+            state.rejected_in_a_row.insert(name.to_owned());
+            let count = state.rejected_in_a_row.len() as u64;
+            if count > limit {
+                let what = format!(
+                    "{receiver} rejected {count} records in a row, the last with {cause}, so the cause \
+                     is probably not in the records"
+                );
+                return Err(self.transport.error(Failure::RejectsAll, what));
+            }
         }
-        let why = format!("was rejected by {receiver} with {cause}");
-        self.report(&SinkRecord::raw(message.record.clone()), &why).await
+
+        let is_skipped =
+            self.skip(message, &format!("was rejected by {receiver} with {cause}")).await?;
+        if !is_skipped {
+            self.state().rejected_in_a_row.remove(name);
+        }
+        Ok(is_skipped)
+    }
+
+    /// Skips a bad record if that is tolerated. Returns false if its table stops instead.
+    async fn skip(&self, message: &Arc<Message>, why: &str) -> Result<bool, ConnectorError> {
+        let Err(error) = self.report(&SinkRecord::raw(message.record.clone()), why).await else {
+            return Ok(true);
+        };
+        // Any other error is a failure of the dead-letter topic.
+        let is_own = error.code == self.transport.error(Failure::BadRecord, String::new()).code;
+        if !is_own || !self.can_stop_table(message) {
+            return Err(error);
+        }
+        self.refuse(message, error, true);
+        Ok(false)
     }
 
     /// Applies `errors.tolerance` to a record that cannot be delivered.

@@ -14,5 +14,6 @@ mod rejections;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use engine::{Engine, EngineState};
-pub use page::{PageMessage, PageSender};
+pub(crate) use engine::{Engine, EngineState, OnRefusal, Refusal};
+pub use page::{PageMessage, PageRefusal, PageSender};
+pub(crate) use queue::Queue;

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use highwater_connector::{ConnectorError, LogRecord, SinkContext, TopicPartition};
 use tokio::time::{Instant, sleep};
 
-use super::engine::{Engine, EngineState};
+use super::engine::{Engine, EngineState, OnRefusal};
 use super::rejections::RejectionCollector;
 use crate::addressing::Route;
 use crate::message::{Content, Message};
@@ -34,6 +34,16 @@ pub struct PageMessage {
     pub route: Route,
 }
 
+/// A message that the receiver has not accepted.
+pub struct PageRefusal {
+    /// The message's [`PageMessage::index`].
+    pub index: usize,
+    /// The cause, without any value of the message.
+    pub reason: String,
+    /// Whether the message may be good, so that the caller must send it again later.
+    pub is_postponed: bool,
+}
+
 /// The requests of a task that keeps its own position. Dropping it cancels them.
 pub struct PageSender {
     engine: Arc<Engine>,
@@ -46,11 +56,13 @@ impl PageSender {
         let rejections = Arc::new(RejectionCollector::new(context));
         // A repeated request could overwrite what a later page has sent.
         let allows_repeats = false;
-        Self { engine: Engine::new(transport, rejections.clone(), allows_repeats), rejections }
+        let engine =
+            Engine::new(transport, rejections.clone(), allows_repeats, OnRefusal::Postpone);
+        Self { engine, rejections }
     }
 
     /// Sends the messages in any order, and waits until each is answered. `note_progress` is called after
-    /// answers. Returns the index of each rejected message.
+    /// answers. Returns the messages that were rejected, or that failed while others may succeed.
     ///
     /// # Errors
     /// If the receiver refuses a request, or keeps failing. The sender must then be dropped.
@@ -58,7 +70,7 @@ impl PageSender {
         &mut self,
         page: Vec<PageMessage>,
         note_progress: &(dyn Fn() -> Result<(), ConnectorError> + Sync),
-    ) -> Result<Vec<usize>, ConnectorError> {
+    ) -> Result<Vec<PageRefusal>, ConnectorError> {
         let mut unqueued = page.into_iter();
         let mut remaining = unqueued.len();
         let mut progressed_at = Instant::now();
@@ -84,7 +96,17 @@ impl PageSender {
             remaining = unanswered;
             self.check_health(&state, progressed_at)?;
         }
-        Ok(self.rejections.take())
+
+        let mut refusals = Vec::new();
+        for index in self.rejections.take() {
+            let reason = "the receiver has rejected it, as highwater webhook attempts shows";
+            refusals.push(PageRefusal { index, reason: reason.to_owned(), is_postponed: false });
+        }
+        for refusal in self.engine.state().refusals.drain(..) {
+            let index = usize::try_from(refusal.message.record.offset).unwrap_or(usize::MAX);
+            refusals.push(PageRefusal { index, reason: refusal.error.what, is_postponed: true });
+        }
+        Ok(refusals)
     }
 
     /// Fails if the engine has failed, or the requests have stalled.

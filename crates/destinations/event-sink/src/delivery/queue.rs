@@ -5,6 +5,9 @@
 //! after the earlier one in the same batch.
 //!
 //! A batch that is not full waits for more messages, until its oldest one is due.
+//!
+//! The messages of a table that the receiver refuses move into a *lane*, which keeps its own order. They
+//! neither fill the queue nor hold the offset back, because the table has a position of its own.
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
@@ -12,6 +15,7 @@ use std::sync::Arc;
 use highwater_connector::{SinkOffsets, TopicPartition};
 use tokio::time::Instant;
 
+use crate::encode::decode;
 use crate::message::Message;
 use crate::transport::Limits;
 
@@ -26,6 +30,8 @@ pub(super) type Batch = Vec<Arc<Message>>;
 
 struct QueuedMessage {
     message: Arc<Message>,
+    /// The message's order key, or `None` if the queue needs a stricter order.
+    order_key: Option<u64>,
     /// Whether the message is part of a batch that is being delivered.
     is_taken: bool,
     /// The largest batch in which the message may be sent.
@@ -34,8 +40,27 @@ struct QueuedMessage {
     due: Instant,
 }
 
+/// The name and the version of a message's table.
+type TableVersion = Option<(Option<String>, Option<u32>)>;
+
+struct Lane {
+    /// The stopped table.
+    table: String,
+    /// Whether further messages of the table may enter, so that only the refused key waits.
+    is_open: bool,
+    /// The version of the first message. The order keys of another one are not comparable with its own.
+    version: TableVersion,
+    /// Whether the messages are sent one after another.
+    is_serial: bool,
+    bytes: usize,
+}
+
+/// The messages of one partition, or of one of its lanes.
 struct PartitionQueue {
     name: TopicPartition,
+    lane: Option<Lane>,
+    /// Whether the next message must wait for all earlier ones, in place of one that is in a lane.
+    needs_barrier: bool,
     /// The messages that are not yet delivered or skipped, in offset order.
     entries: VecDeque<QueuedMessage>,
     /// The highest offset in this partition that has been taken for sending.
@@ -47,6 +72,7 @@ pub(crate) struct Queue {
     limits: Limits,
     /// The queues of the individual partitions. The partition whose turn it is to send comes first.
     partitions: VecDeque<PartitionQueue>,
+    /// The number and the size of the messages outside lanes.
     len: usize,
     bytes: usize,
 }
@@ -56,7 +82,7 @@ impl Queue {
         Self { limits, partitions: VecDeque::new(), len: 0, bytes: 0 }
     }
 
-    /// Returns the number of messages that are not yet delivered or skipped.
+    /// Returns the number of messages outside lanes that are not yet delivered or skipped.
     pub(crate) const fn len(&self) -> usize {
         self.len
     }
@@ -66,25 +92,108 @@ impl Queue {
         self.len >= capacity.clamp(CAPACITY.0, CAPACITY.1) || self.bytes >= MAX_BYTES
     }
 
-    pub(crate) fn push(&mut self, mut message: Message) {
-        // A limit of one request guarantees the partition's order, also while a retry waits, so the key is removed.
-        message.order_key = message.order_key.filter(|_| self.limits.requests > 1);
+    pub(crate) fn push(&mut self, message: Message) {
         (self.len, self.bytes) = (self.len + 1, self.bytes + message.size());
-        let name = message.record.from.clone();
-        let entry = QueuedMessage {
+        let mut entry = self.entry(message);
+        let partition = self.part(&entry.message.record.from, None);
+        if std::mem::take(&mut partition.needs_barrier) {
+            entry.order_key = None;
+        }
+        partition.entries.push_back(entry);
+    }
+
+    pub(super) fn push_to_lane(&mut self, message: Message, table: &str) {
+        let entry = self.entry(message);
+        let name = entry.message.record.from.clone();
+        self.part(&name, None).needs_barrier |= entry.order_key.is_none();
+        self.part(&name, Some(table)).add_to_lane(entry);
+    }
+
+    fn entry(&self, message: Message) -> QueuedMessage {
+        QueuedMessage {
+            // A limit of one request guarantees the partition's order, also while a retry waits.
+            order_key: message.order_key.filter(|_| self.limits.requests > 1),
             message: Arc::new(message),
             is_taken: false,
             max_batch: self.limits.batch_records,
             due: Instant::now() + self.limits.batch_wait,
-        };
-        match self.partitions.iter_mut().find(|partition| partition.name == name) {
-            Some(partition) => partition.entries.push_back(entry),
-            None => self.partitions.push_back(PartitionQueue {
-                name,
-                entries: [entry].into(),
-                highest_taken: -1,
-                is_draining: false,
-            }),
+        }
+    }
+
+    fn find(&self, name: &TopicPartition, lane: Option<&str>) -> Option<usize> {
+        self.partitions.iter().position(|it| it.name == *name && it.lane_table() == lane)
+    }
+
+    /// Returns the queue of a partition or a lane, and creates it if necessary.
+    fn part(&mut self, name: &TopicPartition, lane: Option<&str>) -> &mut PartitionQueue {
+        let at = self.find(name, lane).unwrap_or_else(|| {
+            self.partitions.push_back(PartitionQueue::new(name, lane));
+            self.partitions.len() - 1
+        });
+        &mut self.partitions[at]
+    }
+
+    /// Returns a partition's messages outside lanes.
+    pub(crate) fn messages_of(&self, name: &TopicPartition) -> Vec<Arc<Message>> {
+        let entries = self.find(name, None).into_iter().flat_map(|at| &self.partitions[at].entries);
+        entries.map(|entry| Arc::clone(&entry.message)).collect()
+    }
+
+    /// Moves those of `messages` that are still queued into the lane of `table`.
+    pub(crate) fn park(&mut self, name: &TopicPartition, table: &str, messages: &[Arc<Message>]) {
+        let messages: HashSet<_> = messages.iter().map(Arc::as_ptr).collect();
+        let mut needs_barrier = false;
+        for mut entry in std::mem::take(&mut self.part(name, None).entries) {
+            if messages.contains(&Arc::as_ptr(&entry.message)) {
+                // A message can lack its key because it follows DDL of another table.
+                needs_barrier |= entry.order_key.is_none();
+                (self.len, self.bytes) = (self.len - 1, self.bytes - entry.message.size());
+                self.part(name, Some(table)).add_to_lane(entry);
+            } else {
+                let is_barrier = std::mem::take(&mut needs_barrier);
+                entry.order_key = entry.order_key.filter(|_| !is_barrier);
+                self.part(name, None).entries.push_back(entry);
+            }
+        }
+        self.part(name, None).needs_barrier |= needs_barrier;
+    }
+
+    pub(crate) fn has_lane(&self, name: &TopicPartition, table: &str) -> bool {
+        self.find(name, Some(table)).is_some()
+    }
+
+    pub(crate) fn has_open_lane(&self, name: &TopicPartition) -> bool {
+        let partitions = self.partitions.iter().filter(|it| it.name == *name);
+        partitions.filter_map(|it| it.lane.as_ref()).any(|lane| lane.is_open)
+    }
+
+    pub(super) fn lane_has_room(&self, name: &TopicPartition, table: &str) -> bool {
+        let Some(at) = self.find(name, Some(table)) else { return false };
+        let PartitionQueue { lane, entries, .. } = &self.partitions[at];
+        entries.len() < CAPACITY.0
+            && lane.as_ref().is_some_and(|lane| lane.is_open && lane.bytes < MAX_BYTES)
+    }
+
+    /// Lets no further message enter a lane.
+    pub(crate) fn close_lane(&mut self, name: &TopicPartition, table: &str) {
+        if let Some(at) = self.find(name, Some(table))
+            && let Some(lane) = &mut self.partitions[at].lane
+        {
+            lane.is_open = false;
+        }
+    }
+
+    pub(crate) fn close_lanes(&mut self, name: &TopicPartition) {
+        let partitions = self.partitions.iter_mut().filter(|it| it.name == *name);
+        partitions.filter_map(|it| it.lane.as_mut()).for_each(|lane| lane.is_open = false);
+    }
+
+    /// Closes a lane and sends its messages one after another, because the receiver may reject them all.
+    pub(crate) fn restrict_lane(&mut self, name: &TopicPartition, table: &str) {
+        if let Some(at) = self.find(name, Some(table))
+            && let Some(lane) = &mut self.partitions[at].lane
+        {
+            (lane.is_open, lane.is_serial) = (false, true);
         }
     }
 
@@ -113,26 +222,33 @@ impl Queue {
     /// batch.
     pub(super) fn complete(&mut self, messages: &[Arc<Message>]) {
         let Some(name) = messages.first().map(|first| &first.record.from) else { return };
-        let Some(partition) = self.partitions.iter_mut().find(|it| it.name == *name) else {
-            return;
-        };
-        // Both lists are in offset order, so one pass finds all messages.
-        let mut messages = messages.iter().peekable();
-        partition.entries.retain(|entry| {
-            let done = messages.next_if(|message| Arc::ptr_eq(message, &entry.message));
-            if let Some(message) = done {
-                (self.len, self.bytes) = (self.len - 1, self.bytes - message.size());
-            }
-            done.is_none()
-        });
+        for partition in self.partitions.iter_mut().filter(|it| it.name == *name) {
+            let PartitionQueue { lane, entries, .. } = partition;
+            // Both lists are in offset order, so one pass finds all messages.
+            let mut own = in_lane(messages, lane.as_ref()).into_iter().peekable();
+            entries.retain(|entry| {
+                let done = own.next_if(|message| Arc::ptr_eq(message, &entry.message));
+                match (done, lane.as_mut()) {
+                    (None, _) => {}
+                    (Some(message), Some(lane)) => lane.bytes -= message.size(),
+                    (Some(message), None) => {
+                        (self.len, self.bytes) = (self.len - 1, self.bytes - message.size());
+                    }
+                }
+                done.is_none()
+            });
+        }
+        self.partitions.retain(|it| it.lane.is_none() || !it.entries.is_empty());
     }
 
     /// Returns a failed batch to the queue, to be sent in batches of half its size.
     pub(super) fn split(&mut self, batch: &[Arc<Message>]) {
-        let mut messages = batch.iter().peekable();
-        for entry in self.partitions.iter_mut().flat_map(|partition| &mut partition.entries) {
-            if messages.next_if(|message| Arc::ptr_eq(message, &entry.message)).is_some() {
-                (entry.is_taken, entry.max_batch) = (false, batch.len().div_ceil(2));
+        for PartitionQueue { lane, entries, .. } in &mut self.partitions {
+            let mut own = in_lane(batch, lane.as_ref()).into_iter().peekable();
+            for entry in entries {
+                if own.next_if(|message| Arc::ptr_eq(message, &entry.message)).is_some() {
+                    (entry.is_taken, entry.max_batch) = (false, batch.len().div_ceil(2));
+                }
             }
         }
     }
@@ -141,7 +257,7 @@ impl Queue {
     /// first undelivered message, or its offset in `accepted` if that is lower.
     pub(crate) fn durable(&self, accepted: &SinkOffsets) -> SinkOffsets {
         let mut durable = accepted.clone();
-        for PartitionQueue { name, entries, .. } in &self.partitions {
+        for PartitionQueue { name, entries, .. } in self.outside_lanes() {
             if let Some(offset) = durable.get_mut(name) {
                 *offset = entries.iter().map(|it| it.message.record.offset).fold(*offset, i64::min);
             }
@@ -160,13 +276,56 @@ impl Queue {
 
     pub(crate) fn close(&mut self, names: &[TopicPartition]) {
         self.partitions.retain(|partition| !names.contains(&partition.name));
-        let entries = self.partitions.iter().flat_map(|partition| &partition.entries);
-        (self.len, self.bytes) =
-            (entries.clone().count(), entries.map(|it| it.message.size()).sum());
+        let sizes = self.outside_lanes().flat_map(|it| &it.entries).map(|it| it.message.size());
+        (self.len, self.bytes) = sizes.fold((0, 0), |(len, bytes), size| (len + 1, bytes + size));
+    }
+
+    fn outside_lanes(&self) -> impl Iterator<Item = &PartitionQueue> {
+        self.partitions.iter().filter(|partition| partition.lane.is_none())
     }
 }
 
+/// Returns the messages of a batch that are in `lane`. Some can have moved since it was taken.
+fn in_lane<'a>(batch: &'a [Arc<Message>], lane: Option<&Lane>) -> Vec<&'a Arc<Message>> {
+    batch.iter().filter(|message| message.lane.get() == lane.map(|lane| &lane.table)).collect()
+}
+
 impl PartitionQueue {
+    fn new(name: &TopicPartition, lane: Option<&str>) -> Self {
+        let lane = lane.map(|table| Lane {
+            table: table.to_owned(),
+            is_open: true,
+            version: None,
+            is_serial: false,
+            bytes: 0,
+        });
+        Self {
+            name: name.clone(),
+            lane,
+            needs_barrier: false,
+            entries: VecDeque::new(),
+            highest_taken: -1,
+            is_draining: false,
+        }
+    }
+
+    fn lane_table(&self) -> Option<&str> {
+        self.lane.as_ref().map(|lane| lane.table.as_str())
+    }
+
+    fn add_to_lane(&mut self, entry: QueuedMessage) {
+        let Some(lane) = &mut self.lane else { return };
+        let version = decode(&entry.message.record).map(|it| (it.table, it.hw.table_version));
+        if self.entries.is_empty() {
+            lane.version = version;
+        } else {
+            lane.is_serial |= lane.version != version;
+        }
+        lane.bytes += entry.message.size();
+        entry.message.lane.get_or_init(|| lane.table.clone());
+        self.entries.push_back(entry);
+    }
+
     /// Returns the end of the wait for more messages, or `None` if there is no reason to wait.
     fn waits_until(&self, limits: Limits, now: Instant) -> Option<Instant> {
         if limits.batch_wait.is_zero() || self.is_draining {
@@ -193,8 +352,10 @@ impl PartitionQueue {
         // The keys of earlier messages that are in flight or waiting.
         let mut busy_keys = HashSet::new();
         let mut max_records = usize::MAX;
-        for QueuedMessage { message, is_taken, max_batch, .. } in &mut self.entries {
-            let is_free = match message.order_key {
+        let is_serial = self.lane.as_ref().is_some_and(|lane| lane.is_serial);
+        for QueuedMessage { message, order_key, is_taken, max_batch, .. } in &mut self.entries {
+            let order_key = order_key.filter(|_| !is_serial);
+            let is_free = match order_key {
                 Some(key) => !*is_taken && !busy_keys.contains(&key),
                 None => !*is_taken && busy_keys.is_empty(),
             };
@@ -203,7 +364,7 @@ impl PartitionQueue {
                 batch.first().is_some_and(|first| first.route.address != message.route.address);
             if !is_free || is_elsewhere {
                 // Nothing may overtake a message without a key.
-                let Some(key) = message.order_key else { break };
+                let Some(key) = order_key else { break };
                 busy_keys.insert(key);
                 continue;
             }

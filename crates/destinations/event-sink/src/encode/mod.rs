@@ -3,20 +3,21 @@
 //!
 //! `schemas` reads table descriptions, `rewrite` applies masks and typed values, and `row` builds
 //! the requests that carry one row each. `events` and `copy` hold the decisions of the two modes.
-//! `shaping` applies the setting `shape`, and `stops` has the tables that it fails for. `simple` writes
-//! the format of that name, and applies `message.key`. `outbox` sends an outbox's payloads. `subject`
-//! names the row of an attempt.
+//! `shaping` applies the setting `shape`. `simple` writes the format of that name, and applies
+//! `message.key`. `outbox` sends an outbox's payloads. `letters` masks dead letters, `subject` names the
+//! row of an attempt, and `notes` has the state that survives a restart.
 
 mod cascades;
 mod copy;
 mod events;
+mod letters;
+mod notes;
 mod outbox;
 mod rewrite;
 mod row;
 mod schemas;
 mod shaping;
 mod simple;
-mod stops;
 mod subject;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,7 +29,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use highwater_cdc::decode::{ChangeEvent, Image, JournalField, Operation, key_columns};
 use highwater_cdc::rules::events::FilterTransition;
 use highwater_cdc::rules::events::outbox::message::TrailMessage;
-use highwater_cdc::rules::shape::{STOPPED, ShapeError};
+use highwater_cdc::rules::shape::ShapeError;
 use highwater_cdc::rules::{Aliases, RowFormat, TestedColumns, Warning};
 use highwater_cdc::source::CodedWarning;
 use highwater_connect_data::{DecimalFormat, JsonConverter, JsonOptions};
@@ -36,6 +37,7 @@ use highwater_connector::text::row_data;
 use highwater_connector::{
     ConnectorError, LogRecord, Problem, SideTopics, SinkRecord, TopicPartition, advice,
 };
+use highwater_sink_task::events::MissedChanges;
 
 use crate::addressing::{RecordFacts, Route, Routing};
 use crate::error;
@@ -44,10 +46,9 @@ use crate::settings::{EventSettings, Format, Mode};
 use copy::drift::Drift;
 use copy::omitted::PartialRows;
 use copy::selection::{Selected, Selection};
-use events::MissedChanges;
+use notes::Notes;
 use schemas::Schemas;
 use simple::EventTables;
-use stops::StoppedTables;
 pub(crate) use subject::attempted_row;
 
 const MAX_WARNINGS: usize = 20;
@@ -55,10 +56,12 @@ const MAX_WARNINGS: usize = 20;
 pub(crate) enum EncodeError {
     /// The record cannot be sent. The text continues a sentence about the record.
     BadRecord(String),
-    /// Like `BadRecord`, with the shaped record that replaces the original as the dead letter.
+    /// Like `BadRecord`, with the shaped or masked record that replaces the original as the dead letter.
     BadShaped(Box<LogRecord>, String),
     /// The shape cannot be applied, so the record's table must stop.
     Unshaped(ShapeError),
+    /// The row lacks values that it would erase at the receiver, so its table must stop.
+    Partial(ConnectorError),
     /// The task must stop, whatever `errors.tolerance` says.
     Stop(ConnectorError),
 }
@@ -70,7 +73,7 @@ pub(crate) struct Encoder {
     schemas: Schemas,
     pub(crate) drift: Drift,
     pub(crate) missed: MissedChanges,
-    pub(crate) stops: StoppedTables,
+    pub(crate) notes: Notes,
     partial_rows: PartialRows,
     event_tables: EventTables,
     selection: Selection,
@@ -119,7 +122,7 @@ impl Encoder {
             converter,
             drift: Drift::default(),
             missed: MissedChanges::default(),
-            stops: StoppedTables::default(),
+            notes: Notes::default(),
             partial_rows: PartialRows::default(),
             event_tables: EventTables::default(),
             selection: Selection::default(),
@@ -147,9 +150,7 @@ impl Encoder {
     }
 
     pub(crate) fn warnings(&self) -> Vec<CodedWarning> {
-        let stops = self.stopped_tables().into_iter();
-        let stops = stops.map(|(table, text)| CodedWarning::new(STOPPED, [table], text));
-        let of_receiver = self.drift.coded().chain(self.missed.warnings.values().cloned());
+        let of_receiver = self.drift.coded().chain(self.missed.warnings());
 
         let of_topic = self.without_ddl.iter().cloned();
         let of_topic = of_topic.map(|text| CodedWarning::general("TOPIC_UNFIT", text));
@@ -161,7 +162,7 @@ impl Encoder {
         // Each list has a limit of its own, so that acknowledged warnings displace no other.
         let of_rules = of_topic.chain(of_names).chain(undecided).take(MAX_WARNINGS);
         let of_settings = self.settings.warnings.iter().cloned();
-        stops.chain(of_receiver).chain(of_settings).chain(of_rules).collect()
+        of_receiver.chain(of_settings).chain(of_rules).collect()
     }
 
     /// Returns a record's messages: none if it is excluded, and two if a row moves to another key.
@@ -200,7 +201,8 @@ impl Encoder {
             if !self.settings.shape.is_empty() {
                 return Err(shaping::not_a_trail_error(original));
             }
-            return Ok(vec![self.encode_other(record, topic_id).map_err(EncodeError::BadRecord)?]);
+            let message = self.encode_other(record, topic_id).map_err(EncodeError::BadRecord);
+            return self.mask_letters(message.map(|message| vec![message]), original, None);
         };
 
         let aliases = match topics {
@@ -211,31 +213,41 @@ impl Encoder {
                 .map_err(EncodeError::Stop)?,
             None => None,
         };
-        let shared_aliases = JournalField::aliases(&change, aliases);
-        let aliases = shared_aliases.as_deref();
-        if self.is_ignored_by_outbox(&change, aliases) {
+        let aliases = JournalField::aliases(&change, aliases);
+        let messages = self.messages_of_change(record, &change, topic_id, aliases.as_ref());
+        self.mask_letters(messages, original, aliases.as_deref())
+    }
+
+    fn messages_of_change(
+        &mut self,
+        record: &SinkRecord,
+        change: &ChangeEvent<'_>,
+        topic_id: &str,
+        shared_aliases: Option<&Arc<Aliases>>,
+    ) -> Result<Vec<Message>, EncodeError> {
+        let original = &record.original;
+        let aliases = shared_aliases.map(Arc::as_ref);
+        if self.is_ignored_by_outbox(change, aliases) {
             return Ok(Vec::new());
         }
         if shaping::is_shaped(original) {
-            let messages = self.encode_dead_letter(original, topic_id, &change, aliases)?;
-            return self.finish(messages, (original, &change), shared_aliases.as_ref());
+            let messages = self.encode_dead_letter(original, topic_id, change, aliases)?;
+            return self.finish(messages, (original, change), shared_aliases);
         }
-        if !self.settings.shape.is_empty() && self.is_stopped(original, &change, aliases)? {
-            return Ok(Vec::new());
-        }
+        self.check_shape(original, change, aliases)?;
 
-        self.note_undecided(&change, aliases);
-        self.note_migrations(&original.from.topic, &change, aliases);
-        self.note_cascades(original, &change, aliases);
-        let messages = match self.select(original, &change, aliases) {
+        self.note_undecided(change, aliases);
+        self.note_migrations(&original.from.topic, change, aliases);
+        self.note_cascades(original, change, aliases);
+        let messages = match self.select(original, change, aliases) {
             Selected::Nothing => Ok(Vec::new()),
-            Selected::Record => self.encode_selected(record, topic_id, &change, aliases),
+            Selected::Record => self.encode_selected(record, topic_id, change, aliases),
             // The delete that replaces this row has only its key, which the condition could not test.
-            Selected::Replacement(_) if self.is_hidden_snapshot_row(original, &change) => {
-                self.encode_selected(record, topic_id, &change, aliases)
+            Selected::Replacement(_) if self.is_hidden_snapshot_row(original, change) => {
+                self.encode_selected(record, topic_id, change, aliases)
             }
-            Selected::Replacement(_) if self.is_tested_snapshot_row(original, &change) => {
-                self.encode_removal(original, topic_id, &change, aliases)
+            Selected::Replacement(_) if self.is_tested_snapshot_row(original, change) => {
+                self.encode_removal(original, topic_id, change, aliases)
             }
             // It also replaces the dead letter, so that a replay knows that a row must be removed.
             Selected::Replacement(replacement) => {
@@ -249,7 +261,8 @@ impl Encoder {
                 }
             }
         };
-        let mut messages = self.finish(messages?, (original, &change), shared_aliases.as_ref())?;
+        let mut messages = self.finish(messages?, (original, change), shared_aliases)?;
+        self.check_whole_rows(&messages, aliases)?;
 
         // The first message after unsent DDL loses its order key, so that it waits for all earlier messages.
         match messages.iter_mut().find(|message| !message.route.is_notice) {
@@ -272,6 +285,7 @@ impl Encoder {
         let rules = &self.settings.rules;
         let is_resumed = self.drift.is_resumed;
         let selected = match self.settings.mode {
+            _ if letters::is_masked(record) => return self.shows_letter(change, aliases).into(),
             Some(Mode::Events) => return self.select_event(record, change, aliases).into(),
             Some(Mode::Copy) => self.selection.select(rules, (record, change), aliases, is_resumed),
             None => rules.show(change, aliases).into(),
@@ -296,31 +310,45 @@ impl Encoder {
             let sent = replacement.as_ref().unwrap_or(change);
             self.drift.note(record, sent, is_selected);
             if is_selected && self.settings.mode == Some(Mode::Copy) {
-                if self.settings.layout().replaces_rows {
-                    self.note_partial_row(sent, aliases);
-                }
                 self.drift.note_for_copy(change);
             }
         }
         selected
     }
 
-    /// Warns if a row erases values at the receiver. The row is still sent, because a receiver that
-    /// reads the list of omitted columns keeps those values and needs the others.
-    fn note_partial_row(&mut self, change: &ChangeEvent<'_>, aliases: Option<&Aliases>) {
-        let masks = &self.settings.masks;
-        let is_sent = |column: &str| !masks.removes(change.qualified_table(), aliases, column);
-        if let Some(warning) = self.partial_rows.note(change, is_sent) {
-            self.drift.warn(warning);
+    /// Fails if a message would replace a document with a row that lacks values.
+    fn check_whole_rows(
+        &mut self,
+        messages: &[Message],
+        aliases: Option<&Aliases>,
+    ) -> Result<(), EncodeError> {
+        if self.settings.mode != Some(Mode::Copy) || !self.settings.layout().replaces_rows {
+            return Ok(());
         }
+
+        for Message { record, .. } in messages.iter().filter(|message| !message.route.is_delete) {
+            let Some(change) = decode(record) else { continue };
+            let Some(table) = change.qualified_table() else { continue };
+            let shaped = self.shaped_aliases(record, &change, aliases);
+            let aliases = shaped.as_deref().or(aliases);
+            let masks = &self.settings.masks;
+            let is_sent = |column: &str| !masks.removes(Some(table), aliases, column);
+            if let Some(columns) = self.partial_rows.omitted(&change, is_sent) {
+                let snapshot = self.notes.snapshot_remedy(table);
+                return Err(EncodeError::Partial(error::partial_row(table, &columns, &snapshot)));
+            }
+        }
+        Ok(())
     }
 
-    /// Notes that retention has deleted records of a topic, up to offset `end`, before they were sent.
-    pub(crate) fn note_lost_records(&mut self, topic: &str, end: i64) {
-        let warning = format!("retention deleted changes from topic {topic} before they were sent");
+    /// Notes that retention has deleted records of a topic or a table, up to offset `end`, before they
+    /// were sent. `kind` says which of the two `subject` is.
+    pub(crate) fn note_lost_records(&mut self, kind: &str, subject: &str, end: i64) {
+        let warning =
+            format!("retention deleted changes from {kind} {subject} before they were sent");
         match self.settings.mode {
             Some(Mode::Copy) => self.drift.warn(warning),
-            Some(Mode::Events) | None => self.missed.warn(format!("{topic}@{end}"), warning),
+            Some(Mode::Events) | None => self.missed.warn(format!("{subject}@{end}"), warning),
         }
     }
 
@@ -372,13 +400,13 @@ impl Encoder {
             };
             (gap.envelope.before, gap.envelope.after) = (None, None);
             if self.settings.rules.show(&gap, self.schemas.newest.get(table)) {
-                let text = format!(
-                    "a foreign key may have changed rows of {table}, which the source does not log"
-                );
                 if self.settings.mode == Some(Mode::Copy) {
-                    self.drift.warn(advice!("{text}; {}", self.stops.snapshot_remedy(table)));
+                    self.drift.warn(advice!(
+                        "a foreign key may have changed rows of {table}, which the source does not log; {}",
+                        self.notes.snapshot_remedy(table)
+                    ));
                 } else {
-                    self.missed.add(CodedWarning::new(error::UNLOGGED_CASCADE, [table], text));
+                    self.missed.note_cascade(table);
                 }
             }
         }

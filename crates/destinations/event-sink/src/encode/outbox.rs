@@ -76,9 +76,7 @@ impl Encoder {
             Ok(None) => return Ok(Vec::new()),
             // Nobody can correct a message, so a stop would only delay the events after it.
             Err(why) => {
-                let LogRecord { timestamp, offset, .. } = &record.original;
-                let text = format!("a record of the outbox was left out, because it {why}");
-                self.missed.warn(format!("outbox@{timestamp}-{offset}"), text);
+                self.missed.note_left_out(&record.original, &why);
                 return Ok(Vec::new());
             }
         };

@@ -62,6 +62,7 @@ fn envelope(value: &[u8], change: &ChangeEvent<'_>, format: RowFormat<'_>) -> Op
         let rewritten = match &**name {
             "before" => change.envelope.before.map(|row| format.write(row)),
             "after" => change.envelope.after.map(|row| format.write(row)),
+            "ddl" => Some(format.masks.statement(change).to_owned()),
             "schema_change" => format.masks.schema_change(change),
             "source" if !format.masks.is_empty() => without_statements(json),
             _ => return (&**name, Cow::Borrowed(*json)),

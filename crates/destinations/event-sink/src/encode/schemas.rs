@@ -30,8 +30,6 @@ pub(super) struct Schemas {
     topics: BTreeSet<String>,
     cache: HashMap<AliasCacheKey, Option<Arc<Aliases>>>,
     pub(super) warnings: Vec<CodedWarning>,
-    /// The warning about each later column that is sent although its table has masks.
-    pub(super) unreviewed: BTreeMap<String, String>,
     /// The other names of each table's newest version.
     pub(super) newest: HashMap<String, Aliases>,
 }
@@ -50,7 +48,6 @@ impl Schemas {
             topics: BTreeSet::new(),
             cache: HashMap::new(),
             warnings: Vec::new(),
-            unreviewed: BTreeMap::new(),
             newest: HashMap::new(),
         }
     }
@@ -171,9 +168,6 @@ impl Schemas {
             self.lineages.values().flat_map(|lineage| shape.warnings(lineage, rules, masks));
         self.warnings
             .extend(of_shape.map(|it| CodedWarning::general(warning_code::RULE_OUTDATED, it)));
-        let unreviewed =
-            self.lineages.values().flat_map(|it| shape.unreviewed_columns(it, rules, masks));
-        self.unreviewed = unreviewed.collect();
 
         tables.retain(|table| !table.description.identity.is_displaced);
         tables.sort_by_key(|table| table.description.version);

@@ -3,16 +3,15 @@
 //! A dead letter is the shaped record under the source's table name. It is marked, so that a replay
 //! does not hash its values again.
 
+use std::sync::Arc;
+
 use highwater_cdc::ReadReason;
 use highwater_cdc::decode::{ChangeEvent, Operation};
 use highwater_cdc::rules::shape::{
-    SETTING, STOPPED, ShapeError, ShapedRecord, TableShape, TrailShaper,
+    SETTING, STOPPED, ShapeError, ShapeRule, ShapedRecord, TableShape, TrailShaper,
 };
 use highwater_cdc::rules::{Aliases, Lineage};
-use highwater_cdc::schema::SchemaAction;
-use highwater_cdc::source::{CodedWarning, warning_code};
-use highwater_connector::remedy::Advice;
-use highwater_connector::{ConnectorError, LogRecord, Problem, SinkRecord};
+use highwater_connector::{ConnectorError, LogRecord, Problem, SideTopics, SinkRecord, advice};
 
 use super::{EncodeError, Encoder, decode};
 use crate::error;
@@ -20,7 +19,7 @@ use crate::message::Message;
 use crate::settings::Mode;
 
 /// The header of a shaped dead letter. Its value is the digest of the rules.
-const SHAPED_HEADER: &str = "hw.shaped";
+pub(super) const SHAPED_HEADER: &str = "hw.shaped";
 
 pub(super) fn is_shaped(record: &LogRecord) -> bool {
     record.headers.iter().any(|(name, _)| name == SHAPED_HEADER)
@@ -40,46 +39,58 @@ impl From<ShapeError> for EncodeError {
 }
 
 impl Encoder {
-    /// Returns true if a record is left out because its table is stopped. Its schema changes are still
-    /// sent. Only a snapshot that an operator has requested resumes it, because the condition may select
-    /// other rows now.
-    pub(super) fn is_stopped(
-        &mut self,
+    /// Fails if the shape no longer applies after a schema change, or at a requested snapshot. The
+    /// receiver may not get such a record, but the condition may select other rows from then on.
+    pub(super) fn check_shape(
+        &self,
         record: &LogRecord,
         change: &ChangeEvent<'_>,
         aliases: Option<&Aliases>,
-    ) -> Result<bool, EncodeError> {
-        let Some(table) = change.qualified_table() else { return Ok(false) };
-        let resumes = change.operation == Operation::SnapshotBegin
+    ) -> Result<(), EncodeError> {
+        let is_requested = change.operation == Operation::SnapshotBegin
             && ReadReason::of_mark(&record.headers) == ReadReason::Requested;
-        if !resumes && change.operation != Operation::Ddl {
-            return Ok(self.stops.withholds(table, record.offset));
+        let affects_all_rows = is_requested || change.operation == Operation::Ddl;
+        if self.settings.shape.is_empty() || change.table.is_none() || !affects_all_rows {
+            return Ok(());
         }
 
-        for action in change.schema_change().ok().flatten().into_iter().flat_map(|it| it.actions) {
-            if let SchemaAction::TableRenamed { from } = action {
-                self.stops.rename(&from, table);
-            }
-        }
-
-        // Check that the shape still applies. The receiver may not get this record, but it affects all rows, so the
-        // rules test it as a gap.
+        // The rules test it as a gap, which can stand for any row.
         let any_row = ChangeEvent { operation: Operation::Gap, ..change.clone() };
         if self.settings.rules.show(&any_row, aliases) {
             self.with_shaper(record, change, |shaper, lineage| {
                 shaper.apply(lineage, record, change)
             })?;
         }
-
-        if resumes {
-            self.stops.resume(table);
-        }
-        Ok(false)
+        Ok(())
     }
 
-    /// Stops the table of a record that cannot be shaped. Returns the gap record that informs the receiver,
-    /// unless the table was already stopped. Fails if the error cannot be attributed to one described table.
-    pub(crate) fn stop_table(
+    /// Returns true if the shape applies to the snapshot that `mark` begins.
+    pub(crate) async fn fits(
+        &mut self,
+        mark: &LogRecord,
+        topics: Option<&dyn SideTopics>,
+    ) -> Result<bool, ConnectorError> {
+        let Some((change, topics)) = decode(mark).zip(topics) else { return Ok(true) };
+        let aliases = self.schemas.aliases(&mark.from.topic, &change, topics).await?;
+        Ok(self.check_shape(mark, &change, aliases.as_deref()).is_ok())
+    }
+
+    /// Returns the error with which the table of an unshaped record stops.
+    pub(crate) fn stop_error(&self, record: &LogRecord, cause: &ShapeError) -> ConnectorError {
+        let mut error = ConnectorError::from(cause.clone());
+        // No snapshot can replace a review.
+        if cause.rule != ShapeRule::New
+            && let Some(table) = decode(record).and_then(|change| change.table)
+        {
+            let snapshot = self.notes.snapshot_remedy(&table);
+            error.remedy += advice!("; to give up the changes that the rules fail for, {snapshot}");
+        }
+        error
+    }
+
+    /// Returns the gap that replaces an unshaped record, which an operator has given up. Fails if the
+    /// record's table has no description.
+    pub(crate) fn give_up(
         &mut self,
         record: &LogRecord,
         error: ShapeError,
@@ -91,38 +102,11 @@ impl Encoder {
         let Some((gap, table)) = gap.zip(change.qualified_table()) else {
             return Err(error.into());
         };
-        if self.stops.withholds(table, record.offset) {
-            return Ok(None);
-        }
 
-        tracing::warn!(
-            table,
-            cause = error.what,
-            "the rules cannot be applied, so the table stops"
-        );
-        self.stops.stop(table, record.offset, &error, &self.settings);
         if self.settings.mode == Some(Mode::Events) {
-            self.missed.note_gap(record, table, STOPPED);
+            self.missed.note_gap(record, Some(table), STOPPED);
         }
         Ok(self.encode_own_gap(gap, topic_id))
-    }
-
-    /// Returns the name and the warning of each stopped table that the receiver should still get.
-    pub(crate) fn stopped_tables(&self) -> Vec<(&str, Advice)> {
-        let is_wanted = |table: &str| {
-            let aliases = self.schemas.newest.get(table);
-            let newest = aliases.and_then(|it| it.description.as_ref());
-            self.settings.rules.selects_table(table, aliases)
-                && newest.is_none_or(|description| !description.identity.is_dropped)
-        };
-        self.stops.warnings().filter(|(table, _)| is_wanted(table)).collect()
-    }
-
-    /// Returns the warnings about the later columns that are sent although their tables have masks.
-    pub(crate) fn unreviewed_columns(&self) -> impl Iterator<Item = CodedWarning> {
-        let columns = self.schemas.unreviewed.iter();
-        columns
-            .map(|(name, text)| CodedWarning::new(warning_code::NEEDS_REVIEW, [name], text.clone()))
     }
 
     /// Returns true if this run has seen that the receiver had no rows when the table's open snapshot began.
@@ -141,15 +125,15 @@ impl Encoder {
         let is_changed = match change.operation {
             Operation::SnapshotBegin => {
                 let is_fresh = self.began_without_rows(change);
-                self.stops.reads.begin(record, table, is_fresh)
+                self.notes.reads.begin(record, table, is_fresh)
             }
             Operation::SnapshotEnd => {
-                self.stops.is_unstored |= self.stops.conditions.note_end(record, table);
-                self.stops.reads.end(record, table)
+                self.notes.is_unstored |= self.notes.conditions.note_end(record, table);
+                self.notes.reads.end(record, table)
             }
             _ => false,
         };
-        self.stops.is_unstored |= is_changed;
+        self.notes.is_unstored |= is_changed;
     }
 
     /// Keeps the condition under which a receiver of single rows gets a row's table.
@@ -158,7 +142,7 @@ impl Encoder {
             && self.settings.is_per_row()
             && let Some((table, _)) = change.table_key()
         {
-            self.stops.is_unstored |= self.stops.conditions.note_row(table, shape);
+            self.notes.is_unstored |= self.notes.conditions.note_row(table, shape);
         }
     }
 
@@ -211,13 +195,13 @@ impl Encoder {
         if self.settings.mode != Some(Mode::Copy)
             || !self.selection.is_reread(row, change)
             || self.began_without_rows(change)
-            || self.stops.reads.covers(row, table)
+            || self.notes.reads.covers(row, table)
         {
             return None;
         }
 
         let (_, lineage) = self.schemas.shaper(&row.from.topic)?;
-        if self.stops.conditions.passed_before(lineage, row, change) {
+        if self.notes.conditions.passed_before(lineage, row, change) {
             return shape.removal(row, change);
         }
         if self.selection.new_columns.are_untested(table, &shape.tested_columns()) {
@@ -276,21 +260,36 @@ impl Encoder {
             return Err(EncodeError::BadRecord(why.to_owned()));
         }
 
-        // Test the rules without the rows, because the values that a rule has tested may be masked now.
-        let mut rowless = change.clone();
-        rowless.envelope.before = None;
-        rowless.envelope.after = None;
-        if !self.settings.rules.show(&rowless, aliases) {
+        if !self.shows_letter(change, aliases) {
             return Ok(Vec::new());
         }
 
         let mut record = letter.clone();
         record.headers.retain(|(name, _)| name != SHAPED_HEADER);
-        // A schema change has lost the source's names, so the version in the header decides.
-        rowless.envelope.schema_change = None;
-        let table =
-            self.with_shaper(letter, change, |shaper, lineage| shaper.table(lineage, &rowless))?;
+        let table = self.shape_of_letter(letter, change)?;
         self.encode_shaped(ShapedRecord { table, record: Some(record) }, topic_id, aliases)
+    }
+
+    fn shape_of_letter(
+        &self,
+        letter: &LogRecord,
+        change: &ChangeEvent<'_>,
+    ) -> Result<Option<Arc<TableShape>>, EncodeError> {
+        // A schema change has lost the source's names, so the version in the header decides.
+        let mut versioned = change.clone();
+        versioned.envelope.schema_change = None;
+        self.with_shaper(letter, change, |shaper, lineage| shaper.table(lineage, &versioned))
+    }
+
+    /// Returns the aliases of a shaped letter's columns, which can have new names. `None` for other letters.
+    pub(super) fn shaped_aliases(
+        &self,
+        letter: &LogRecord,
+        change: &ChangeEvent<'_>,
+        aliases: Option<&Aliases>,
+    ) -> Option<Arc<Aliases>> {
+        let aliases = aliases.filter(|_| is_shaped(letter))?;
+        Some(self.shape_of_letter(letter, change).ok()??.aliases(aliases))
     }
 
     /// Runs `work` with the shaper and the table descriptions of the record's trail. Fails for any other topic.

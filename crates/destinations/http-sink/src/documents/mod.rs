@@ -6,7 +6,6 @@
 
 mod settings;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -14,8 +13,8 @@ use highwater_connector::{
     Attempt, AttemptContent, ConnectorError, SampleRow, SinkContext, name_parts,
 };
 use highwater_event_sink::{
-    Address, Addressing as _, PageMessage, PageSender, Route, hashed_id, invalid_setting,
-    send_sample, send_test,
+    Address, Addressing as _, PageMessage, PageRefusal, PageSender, Route, hashed_id,
+    invalid_setting, send_sample, send_test,
 };
 use highwater_net::http::percent_encode;
 use jiff::Timestamp;
@@ -92,7 +91,7 @@ impl DocumentSender {
     }
 
     /// Sends writes with distinct keys, and waits until each is answered. `note_progress` is called after
-    /// answers. Returns the reason for each rejected write, by its index in `writes`.
+    /// answers. Returns the writes that were not accepted, with their indexes in `writes`.
     ///
     /// # Errors
     /// If the receiver refuses the sink, or keeps failing. The sender must then be dropped.
@@ -101,8 +100,8 @@ impl DocumentSender {
         table: &str,
         writes: &[DocumentWrite<'_>],
         note_progress: &(dyn Fn() -> Result<(), ConnectorError> + Sync),
-    ) -> Result<BTreeMap<usize, String>, ConnectorError> {
-        let mut rejected = BTreeMap::new();
+    ) -> Result<Vec<PageRefusal>, ConnectorError> {
+        let mut refusals = Vec::new();
         let mut messages = Vec::new();
         for (index, write) in writes.iter().enumerate() {
             match self.message(table, index, write) {
@@ -115,18 +114,16 @@ impl DocumentSender {
                     messages.push(message);
                 }
                 Err(why) if write.document.is_some() => {
-                    rejected.insert(index, format!("it {why}"));
+                    let reason = format!("it {why}");
+                    refusals.push(PageRefusal { index, reason, is_postponed: false });
                 }
                 // A key that has no valid URL was never written, so there is nothing to delete.
                 Err(_) => {}
             }
         }
 
-        for index in self.sender.send(messages, note_progress).await? {
-            let reason = "the receiver has rejected it, as highwater webhook attempts shows";
-            rejected.insert(index, reason.to_owned());
-        }
-        Ok(rejected)
+        refusals.extend(self.sender.send(messages, note_progress).await?);
+        Ok(refusals)
     }
 
     /// Builds the request of one write. The error is a predicate, such as "has no path".

@@ -153,12 +153,8 @@ impl DocumentSettings {
         Ok(settings)
     }
 
-    /// Requires a secret, and paths with which a delete addresses the document that a write created.
+    /// Requires paths with which a delete addresses the document that a write created.
     fn check_requests(&self) -> Result<(), Problem> {
-        if self.text(SECRETS).is_empty() {
-            return Err(Problem::new(SECRETS, "is required; a pipeline file has it as secret"));
-        }
-
         let delete_setting = self.delete_path_setting();
         for setting in [PATH, delete_setting] {
             // The prefix matches both `{key}` and `{key.COLUMN}`.

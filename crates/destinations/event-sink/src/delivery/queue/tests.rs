@@ -58,6 +58,7 @@ fn message(partition: i32, offset: i64, order_key: Option<u64>, bytes: usize) ->
         route: Default::default(),
         masked_key: None,
         failed: Default::default(),
+        lane: Default::default(),
         record,
     }
 }

@@ -1,9 +1,8 @@
 //! Finds the values that a change's new row lacks. No I/O.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap};
 
 use highwater_cdc::decode::{ChangeEvent, Image, Operation};
-use highwater_connector::remedy::DISCARDS;
 
 /// The end of every source's default placeholder.
 const PLACEHOLDER_END: &str = "_unavailable_value\"";
@@ -43,8 +42,6 @@ pub(in crate::encode) fn listed_columns<'a>(change: &'a ChangeEvent<'_>) -> Vec<
 #[derive(Default)]
 pub(in crate::encode) struct PartialRows {
     tables: HashMap<String, SeenColumns>,
-    /// The tables that have had a warning.
-    reported: HashSet<String>,
 }
 
 /// The columns that the rows of a table's version have had. A record of Oracle does not list the
@@ -56,14 +53,14 @@ struct SeenColumns {
 }
 
 impl PartialRows {
-    /// Returns the warning for a table's first partial row. `is_sent` is false for a column that a
+    /// Lists the columns that a row lacks, if there are any. `is_sent` is false for a column that a
     /// mask removes.
-    pub(in crate::encode) fn note(
+    pub(in crate::encode) fn omitted(
         &mut self,
         change: &ChangeEvent<'_>,
         is_sent: impl Fn(&str) -> bool,
     ) -> Option<String> {
-        let table = change.qualified_table().filter(|table| !self.reported.contains(*table))?;
+        let table = change.qualified_table()?;
         if !matches!(
             change.operation,
             Operation::Insert | Operation::Update | Operation::SnapshotRow
@@ -92,18 +89,7 @@ impl PartialRows {
         }
 
         omitted.retain(|column| is_sent(column));
-        if omitted.is_empty() {
-            return None;
-        }
-
-        let columns = Vec::from_iter(omitted).join(", ");
-        self.reported.insert(table.to_owned());
-        Some(format!(
-            "a row of {table} replaced its document without the omitted values of {columns}, so \
-             make the source log whole rows (REPLICA IDENTITY FULL in PostgreSQL, \
-             binlog_row_image=FULL in MySQL, supplemental logging of all columns and \
-             cdc.lob.mode=reselect in Oracle), and request a snapshot of the table, {DISCARDS}"
-        ))
+        (!omitted.is_empty()).then(|| Vec::from_iter(omitted).join(", "))
     }
 }
 
@@ -144,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partial_row_is_reported_once_unless_a_mask_removes_its_column() {
+    fn a_partial_row_is_found_unless_a_mask_removes_its_column() {
         let key = json!({"id": 1});
         let whole = record("r", &Value::Null, &json!({"id": 1, "v": "long"}), &json!({}));
         for (operation, states) in [
@@ -156,10 +142,9 @@ mod tests {
             let partial = decode(&partial).unwrap();
             let mut rows = PartialRows::default();
 
-            assert_eq!(rows.note(&decode(&whole).unwrap(), |_| true), None);
-            assert_eq!(rows.note(&partial, |column| column != "v"), None);
-            assert!(rows.note(&partial, |_| true).unwrap().contains("values of v,"), "{states}");
-            assert_eq!(rows.note(&partial, |_| true), None);
+            assert_eq!(rows.omitted(&decode(&whole).unwrap(), |_| true), None);
+            assert_eq!(rows.omitted(&partial, |column| column != "v"), None);
+            assert_eq!(rows.omitted(&partial, |_| true).as_deref(), Some("v"), "{states}");
         }
     }
 }
