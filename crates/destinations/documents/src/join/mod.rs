@@ -100,6 +100,11 @@ impl Join {
         self.nodes[ROOT].ids.key_of(id)
     }
 
+    /// Returns the file's id of the root row with this key.
+    pub(crate) fn root_id(&self, key: &[String]) -> String {
+        self.nodes[ROOT].ids.id(key)
+    }
+
     /// Returns the fields of the documents.
     pub(crate) fn fields(&self) -> Vec<Field> {
         self.fields_of(ROOT)

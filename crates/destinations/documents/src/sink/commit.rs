@@ -42,9 +42,7 @@ impl<S: KeyedStore> Session<S> {
             self.catalog.state = Some(state.to_owned());
             return Ok(());
         };
-        if std::mem::take(&mut self.needs_mask_check) {
-            self.review_descriptions().await?;
-        }
+        self.review_new_descriptions().await?;
 
         self.is_repairing = false;
         self.needs_commit = false;
@@ -57,6 +55,7 @@ impl<S: KeyedStore> Session<S> {
         self.forget_tables(&rows).await?;
         self.clear_stopped_tables(&rows).await?;
         self.update_links().await?;
+        self.hold_for_exclusions(&rows);
         self.catalog.reserve_counters();
         self.save(Durability::Immediate).await?;
 

@@ -8,15 +8,17 @@
 //! The root's *copy* is its documents in the target. `record` is the sink's stored description of
 //! that copy, which lists the rejected documents for the status.
 //!
-//! A *postponed* document may be good, although the target has not accepted it. The file keeps its id apart
-//! from the marks, so that its retries neither delay other documents nor share a failing request with them.
+//! A *postponed* document may be good, although the target has not accepted it. So is one whose delete
+//! was refused. The file keeps its id apart from the marks, so that its retries neither delay other
+//! documents nor share a failing request with them.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_keyed_sink::keyed::layer::{Claimant, RejectedRows, key_label};
-use highwater_keyed_sink::keyed::{IdPage, KeyedStore, Space, Table, Write};
+use highwater_keyed_sink::keyed::{IdPage, KeyedStore, Rejection, Space, Table, Write};
 use highwater_sink_task::{KeptRows, Removal, ReplacingRead, review};
+use serde_json::Value;
 use tokio::time::Instant;
 
 use super::target::{Target, complete_state};
@@ -86,6 +88,24 @@ impl Output {
         self.join.root_key(id).map(|key| self.copy.address.ids.id(&key))
     }
 
+    /// Returns the key of a row, as a warning shows it.
+    fn label(&self, id: &str) -> String {
+        let fields = &self.copy.fields;
+        let names = fields.iter().filter(|field| field.is_key).map(|field| field.name.clone());
+        let values = self.join.root_key(id).into_iter().flatten().map(Value::from);
+        key_label(fields, &Value::Object(names.zip(values).collect()).to_string())
+    }
+
+    /// Returns the page that deletes these documents, unless their ids conceal their keys.
+    fn deletes(&self, target_ids: &[String]) -> Option<Page> {
+        let mut page = Page::default();
+        for id in target_ids {
+            page.row_ids.push(self.join.root_id(&self.copy.address.ids.key_of(id)?));
+            page.writes.push((id.clone(), None));
+        }
+        Some(page)
+    }
+
     /// Builds the writes for at most `limit` rows of `scope` whose ids in the file follow `after`.
     fn page(
         &self,
@@ -131,10 +151,23 @@ impl Output {
     }
 
     /// Stores the target's id of each root row, because a hashed id cannot be turned back into a
-    /// key.
+    /// key. That includes the rows with a postponed delete, which needs no approval of the guard.
     fn index_target_ids(&self, entries: &mut Entries<'_>) -> FileResult<()> {
-        entries.for_each_key(Area::Rows(self.join.root()), "", |entries, id| {
-            self.target_id(id).map_or(Ok(()), |id| entries.add(Area::TargetIds, &id))
+        let root = self.join.root();
+        for area in [Area::Rows(root), Area::Postponed(root)] {
+            entries.for_each_key(area, "", |entries, id| {
+                self.target_id(id).map_or(Ok(()), |id| entries.add(Area::TargetIds, &id))
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Forgets the postponed ids from before a change of the key's columns.
+    fn forget_outdated_ids(&self, entries: &mut Entries<'_>) -> FileResult<()> {
+        let area = Area::Postponed(self.join.root());
+        entries.for_each_key(area, "", |entries, id| match self.target_id(id) {
+            Some(_) => Ok(()),
+            None => entries.remove(area, id).map(drop),
         })
     }
 }
@@ -198,6 +231,13 @@ impl<S: KeyedStore> Delivery<'_, S> {
     /// Removes the documents without a root row, or returns the reason why the guard keeps them.
     /// `read` is the snapshot that lacked those rows.
     pub(super) async fn remove_extra(&mut self, read: &ReplacingRead) -> Result<Option<KeptRows>> {
+        // Every document is written or deleted again, so those that are still refused are recorded again.
+        if let Some(record) = self.target.copies.get_mut(&self.output.copy.name) {
+            record.rejected = RejectedRows::default();
+        }
+        let output = Arc::clone(&self.output);
+        self.file.with_entries(move |entries| output.forget_outdated_ids(entries)).await?;
+
         // The source has deleted these rows, so the guard must not count them.
         self.send(Scope::Deleted, Space::Rows).await?;
         self.remove_extra_if_allowed(read).await
@@ -205,13 +245,9 @@ impl<S: KeyedStore> Delivery<'_, S> {
 
     /// Sends every document. `kept` is the result of [`Self::remove_extra`].
     pub(super) async fn send_all(&mut self, space: Space, kept: Option<KeptRows>) -> Result<()> {
-        // Every document is sent again, so those that are still rejected are recorded again.
         if let Some(record) = self.target.copies.get_mut(&self.output.copy.name) {
             record.state = complete_state(kept);
-            record.rejected = RejectedRows::default();
         }
-        let postponed = Area::Postponed(self.output.join.root());
-        self.file.with_entries(move |entries| entries.clear(postponed)).await?;
         self.send(Scope::All, space).await
     }
 
@@ -275,21 +311,40 @@ impl<S: KeyedStore> Delivery<'_, S> {
             record.rejected.add(target_id, key_label(&copy.fields, root_row), &reason);
         }
 
-        let mut deletes = Vec::new();
-        for rejection in rejections {
-            let Some((id, document)) = page.writes.get(rejection.index) else { continue };
-            if let Some(document) = document {
-                let key = key_label(&copy.fields, document);
-                if rejection.is_postponed {
-                    record.rejected.postpone(id, key, &rejection.reason);
-                    postponed.extend(page.row_ids.get(rejection.index).cloned());
-                    continue;
+        let mut outdated = Vec::new();
+        let mut rejected = Vec::new();
+        for Rejection { index, reason, is_postponed } in rejections {
+            match page.writes.get(index) {
+                Some((id, Some(document))) if !is_postponed => {
+                    record.rejected.add(id, key_label(&copy.fields, document), &reason);
+                    rejected.push((index, id));
                 }
-                record.rejected.add(id, key, &rejection.reason);
+                _ => outdated.push((index, reason)),
             }
-            deletes.push(id.clone());
         }
-        self.target.delete(copy, space, deletes).await.map(|()| postponed)
+        if !rejected.is_empty() {
+            let deletes: Vec<Write> =
+                rejected.iter().map(|(_, id)| ((*id).clone(), None)).collect();
+            for refused in self.target.store.write(copy, space, &deletes).await? {
+                outdated.extend(rejected.get(refused.index).map(|(at, _)| (*at, refused.reason)));
+            }
+        }
+
+        for (index, reason) in outdated {
+            let Some(((id, document), row_id)) =
+                page.writes.get(index).zip(page.row_ids.get(index))
+            else {
+                continue;
+            };
+            let key = match document {
+                Some(document) => key_label(&copy.fields, document),
+                None => self.output.label(row_id),
+            };
+            record.rejected.forget(id);
+            record.rejected.postpone(id, key, &reason);
+            postponed.push(row_id.clone());
+        }
+        Ok(postponed)
     }
 
     /// Counts the extra documents, asks the guard, and deletes them in a second pass if it agrees.
@@ -330,7 +385,8 @@ impl<S: KeyedStore> Delivery<'_, S> {
     /// Counts the target's documents and those without a root row, and applies `action` to the
     /// latter.
     async fn visit_extra_documents(&mut self, action: ExtraDocuments) -> Result<Removal> {
-        let copy = &self.output.copy;
+        let output = Arc::clone(&self.output);
+        let copy = &output.copy;
         let mut removal = Removal::default();
         let mut cursor = None;
         loop {
@@ -340,7 +396,10 @@ impl<S: KeyedStore> Delivery<'_, S> {
             let extra = self.file.with_entries(move |entries| without_rows(entries, ids)).await?;
             removal.rows += extra.len() as u64;
             if action == ExtraDocuments::Delete {
-                self.target.delete(copy, Space::Rows, extra).await?;
+                match output.deletes(&extra) {
+                    Some(page) => _ = self.send_page(page, Space::Rows).await?,
+                    None => self.target.delete(copy, Space::Rows, extra).await?,
+                }
             }
 
             cursor = next;

@@ -8,6 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use highwater_cdc::schema::is_excluded;
 use highwater_connector::TableDescription;
 use highwater_keyed_sink::keyed::layer::CopiedTable;
 use highwater_sink_task::selection::Selection;
@@ -108,6 +109,15 @@ impl SentTable {
         versions_of(descriptions, self.id.as_ref(), &self.source)
             .max_by_key(|it| it.identity.revision)
     }
+}
+
+/// Returns true if a table has a column that the source now excludes, and that `keyed` has yet to remove.
+pub(super) fn awaits_exclusion(table: &CopiedTable, descriptions: &[TableDescription]) -> bool {
+    // `keyed` finds the description only by the table's id.
+    let versions =
+        descriptions.iter().filter(|it| table.id.is_some() && it.identity.id == table.id);
+    let Some(newest) = versions.max_by_key(|it| it.identity.revision) else { return false };
+    table.columns.iter().any(|column| is_excluded(&newest.identity, column))
 }
 
 /// Returns the names of a table's fields that the source masks now.

@@ -53,7 +53,7 @@ use highwater_pipeline_traits::kind::DocumentOutline;
 use highwater_sink_task::selection::{
     EXCLUDED_COLUMNS, EXCLUDED_TABLES, INCLUDED_TABLES, Selection,
 };
-use highwater_sink_task::{ApplyTask, ErrorCodes};
+use highwater_sink_task::{CopyTask, ErrorCodes};
 
 use self::session::Session;
 pub(crate) use self::target::followed_outline;
@@ -82,7 +82,7 @@ pub fn task(
         folder,
     };
     let store = DocumentStore { target, settings, claimant: None, session: None };
-    Box::new(ApplyTask::new(KeyedSink::new(connector, store).with_selection(selection)))
+    Box::new(CopyTask::new(KeyedSink::new(connector, store).with_selection(selection)))
 }
 
 #[derive(Clone)]

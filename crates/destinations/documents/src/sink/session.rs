@@ -72,6 +72,10 @@ pub(super) struct Session<S> {
     pub(super) is_repairing: bool,
     /// Whether the next commit must read the source's masks before it sends documents.
     pub(super) needs_mask_check: bool,
+    /// The time at which the last read of the schema topic began.
+    pub(super) reviewed_at_ms: i64,
+    /// The numbers of the tables whose rows still have a column that the source excludes.
+    pub(super) awaiting_exclusion: BTreeSet<u32>,
     /// Whether a commit has work to do although no record has arrived.
     pub(super) needs_commit: bool,
     /// The number of documents that this task has written or deleted.
@@ -122,6 +126,8 @@ impl<S: KeyedStore> Session<S> {
             departed_exposed: BTreeMap::new(),
             is_repairing: false,
             needs_mask_check: true,
+            reviewed_at_ms: 0,
+            awaiting_exclusion: BTreeSet::new(),
             needs_commit: false,
             written: 0,
             file_bytes: 0,

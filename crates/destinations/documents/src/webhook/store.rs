@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use highwater_connector::ConnectorError;
-use highwater_http_sink::{DocumentSender, DocumentSettings, DocumentWrite};
+use highwater_http_sink::{DocumentSender, DocumentSettings, DocumentWrite, PageRefusal};
 use highwater_keyed_sink::keyed::layer::Claimant;
 use highwater_keyed_sink::keyed::{
     Address, Field, IdPage, KeyedStore, Opened, Rejection, Space, Table, Write,
@@ -54,6 +54,10 @@ fn unclaimed() -> ConnectorError {
     interrupted("the task has not claimed the webhook")
 }
 
+fn rejection(PageRefusal { index, reason, is_postponed }: PageRefusal) -> Rejection {
+    Rejection { index, reason, is_postponed }
+}
+
 fn key_columns(fields: &[Field]) -> Vec<&str> {
     fields.iter().filter(|field| field.is_key).map(|field| field.name.as_str()).collect()
 }
@@ -89,9 +93,9 @@ impl WebhookStore {
             Some(sender) => sender,
             None => DocumentSender::new(&self.settings, &trail, context, self.check_url()?)?,
         };
-        let rejected = sender.send(&table.name, &requests, &move || reporter.step()).await?;
+        let refusals = sender.send(&table.name, &requests, &move || reporter.step()).await?;
         self.sender = Some(sender);
-        Ok(rejected.into_iter().map(|(index, reason)| Rejection::new(index, reason)).collect())
+        Ok(refusals.into_iter().map(rejection).collect())
     }
 }
 

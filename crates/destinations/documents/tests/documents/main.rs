@@ -111,6 +111,23 @@ async fn a_postponed_document_stays_and_is_retried_after_a_restart() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_refused_delete_holds_up_no_other_document_and_outlasts_a_snapshot() {
+    let mut pipeline = Pipeline::copied().await;
+    pipeline.store.server().refuses_deletes = true;
+    pipeline.shop.delete("orders", 2);
+    pipeline.shop.put("orders", 3, None, 0, "third");
+    pipeline.settle().await;
+    assert_eq!(pipeline.documents()["s.orders"]["3"]["text"], "third");
+    assert!(pipeline.reports("it is referenced"));
+
+    pipeline.shop.snapshot("orders");
+    pipeline.idle().await;
+    pipeline.store.server().refuses_deletes = false;
+    pipeline.idle().await;
+    pipeline.assert_equals_join();
+}
+
+#[tokio::test(start_paused = true)]
 async fn many_postponed_documents_hold_up_no_other() {
     let mut pipeline = Pipeline::copied().await;
     pipeline.store.server().postponed_text = Some("poison");

@@ -44,6 +44,7 @@ pub(crate) struct Server {
     pub(crate) largest_call: usize,
     /// The store postpones a document that has this text.
     pub(crate) postponed_text: Option<&'static str>,
+    pub(crate) refuses_deletes: bool,
 }
 
 impl Server {
@@ -120,6 +121,7 @@ impl KeyedStore for Memory {
             server.step()?;
             server.writes.push((table.name.clone(), (id.clone(), document.clone())));
             let postponed_text = server.postponed_text;
+            let refuses_deletes = server.refuses_deletes;
             let documents = server.space(table, space)?;
             match document {
                 Some(json) if postponed_text.is_some_and(|text| json.contains(text)) => {
@@ -129,6 +131,9 @@ impl KeyedStore for Memory {
                     rejections.push(Rejection::new(index, "a value does not fit".to_owned()));
                 }
                 Some(json) => drop(documents.insert(id.clone(), json.clone())),
+                None if refuses_deletes => {
+                    rejections.push(Rejection::new(index, "it is referenced".to_owned()));
+                }
                 None => drop(documents.remove(id)),
             }
         }

@@ -182,6 +182,26 @@ async fn a_mask_that_begins_during_a_snapshot_reaches_its_earlier_rows() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_next_document_obeys_a_new_mask_or_exclusion_of_the_source() {
+    for is_excluded in [false, true] {
+        let mut pipeline = Pipeline::copied().await;
+        pipeline.shop.put("orders", 3, Some(1), 3, "before");
+        pipeline.settle().await;
+        pipeline.take_writes();
+
+        match is_excluded {
+            true => pipeline.shop.exclude("customers", 3),
+            false => pipeline.shop.mask_text("customers"),
+        }
+        pipeline.shop.put("orders", 3, Some(1), 3, "after");
+        pipeline.idle().await;
+
+        pipeline.assert_equals_join();
+        assert!(!format!("{:?}", pipeline.take_writes()).contains("Ada"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_first_masked_row_holds_back_the_documents_with_earlier_values() {
     let mut pipeline = Pipeline::copied().await;
     pipeline.shop.mask_text("customers");

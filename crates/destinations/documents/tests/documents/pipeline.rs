@@ -101,6 +101,9 @@ impl Pipeline {
 
         let Shop { trail, worker, .. } = &self.shop;
         let task = self.task.as_mut().unwrap();
+        if task.needs_reopening() {
+            task.open(&[(partition(), 0)].into()).await?;
+        }
         let unread = trail.iter().skip(*worker.position.lock() as usize).take(10_000);
         let records: Vec<_> = unread.cloned().map(SinkRecord::raw).collect();
         if !records.is_empty() {
