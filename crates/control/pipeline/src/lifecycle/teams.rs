@@ -7,7 +7,7 @@ use highwater_api::streams::StreamStatus;
 use highwater_cdc::rules::shape;
 use highwater_cdc::skip::SKIP_ROWS;
 use highwater_pipeline_traits::error::CommandError;
-use highwater_pipeline_traits::kind::{Kinds, origin};
+use highwater_pipeline_traits::kind::{Kinds, origin, setting};
 use serde_json::{Value, json};
 
 use super::status::exported_spec;
@@ -15,11 +15,16 @@ use crate::model::pipeline::{
     Kind, ObservedPipelines, Pipeline, attributes, discover, source_topics,
 };
 use crate::model::{Context, StoredConnector};
+use crate::plan::document_webhook::is_store_url;
 use crate::webhook::{WEBHOOK_DELETE_PATH, WEBHOOK_DELETE_URL, WEBHOOK_PATH, WEBHOOK_URL};
+
+/// The URL of a store, which is private only for a webhook with documents.
+const STORE_URL: &str = "store.url";
 
 /// The settings that only administrators see. A rule can quote values, and a URL's path or query is
 /// often the receiver's only secret.
-pub const PRIVATE_SETTINGS: [&str; 6] = [
+pub const PRIVATE_SETTINGS: [&str; 7] = [
+    STORE_URL,
     WEBHOOK_URL,
     WEBHOOK_PATH,
     WEBHOOK_DELETE_URL,
@@ -33,9 +38,15 @@ const HIDDEN: &str = "[hidden]";
 
 /// Replaces the value of a private setting. A URL keeps its origin.
 pub fn hide_setting(key: &str, value: &mut String) {
-    *value = match origin(value) {
-        Some(origin) if key == WEBHOOK_URL => format!("{origin} {HIDDEN}"),
-        _ => HIDDEN.to_owned(),
+    let url = match key {
+        STORE_URL if !is_store_url(value) => return,
+        STORE_URL => value.split_once(':').map(|(_, url)| url),
+        WEBHOOK_URL => Some(value.as_str()),
+        _ => None,
+    };
+    *value = match url.and_then(origin) {
+        Some(origin) => format!("{origin} {HIDDEN}"),
+        None => HIDDEN.to_owned(),
     };
 }
 
@@ -49,10 +60,14 @@ pub async fn export_for_team(
     let mut spec = exported_spec(context, pipeline)?;
 
     for (destination, member) in spec.destinations.iter_mut().zip(&pipeline.members) {
-        if member.kind == Kind::Webhook
-            && let Some(url) = &mut destination.part.url
-        {
-            hide_setting(WEBHOOK_URL, &mut url.value);
+        if let Some(url) = &mut destination.part.url {
+            if is_store_url(&url.value) {
+                hide_setting(STORE_URL, &mut url.value);
+            } else if member.kind == Kind::Webhook
+                || is_store_url(setting(&member.stored.shown, STORE_URL))
+            {
+                hide_setting(WEBHOOK_URL, &mut url.value);
+            }
         }
 
         for condition in destination.part.shape.spec.0.values_mut().flat_map(|it| &mut it.condition)

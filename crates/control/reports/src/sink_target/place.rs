@@ -43,7 +43,10 @@ impl SinkKind {
     /// Describes the target of a sink whose masked settings are `shown`.
     pub(super) fn place(&self, shown: &Settings) -> Place {
         match self {
-            Self::Copy(kind) => kind.place(shown),
+            Self::Copy(kind) => match setting(shown, "store.url").strip_prefix("webhook:") {
+                Some(url) => Place::new("Webhook", origin(url)),
+                None => kind.place(shown),
+            },
             Self::Webhook => Place::new("Webhook", origin(setting(shown, "http.url"))),
             Self::File => Place::new("File", literal_setting(shown, "file")),
             Self::ServiceNow => {

@@ -11,7 +11,8 @@ use highwater_pipeline::{PRIVATE_SETTINGS, hide_setting};
 use highwater_reports::response::Verbatim;
 use serde_json::Value;
 
-const WEBHOOK_URL: &str = "http.url";
+/// The texts of which the settings of each webhook have one, with or without documents.
+const WEBHOOK_MARKS: [&str; 2] = ["http.url", "webhook:http"];
 
 /// Hides the private settings in each configuration that the user may not change.
 fn hide_settings(document: &mut Value, session: &Session) {
@@ -70,8 +71,9 @@ pub(crate) async fn filter_response(response: Response, session: Option<&Session
     let Ok(bytes) = axum::body::to_bytes(body, usize::MAX).await else { return failed() };
     let text = String::from_utf8_lossy(&bytes);
     // This is the session, if its user is restricted and the response may contain a webhook's settings.
-    let restricted =
-        session.filter(|session| !sees_row_data(session) && text.contains(WEBHOOK_URL));
+    let restricted = session.filter(|session| {
+        !sees_row_data(session) && WEBHOOK_MARKS.iter().any(|mark| text.contains(mark))
+    });
     if restricted.is_none() && !text.contains(ROW_DATA_START) && !text.contains(SKIP_ROWS) {
         return Response::from_parts(head, Body::from(bytes));
     }
