@@ -21,5 +21,5 @@ class HeldJournal(stock.Case):
         wait_until("the status names the field", lambda: "incident.u_notes" in self.highwater("status"), every=0.5)
         self.assertEqual(self.entries(), ["comment", "fence"])
 
-        self.apply(copy, tables=["incident", stock.JOURNAL])
+        self.apply({"copy": copy["copy"] | {"reviewed": ["incident.u_notes"]}}, tables=["incident", stock.JOURNAL])
         self.assertEqual(self.entries(), ["LATER", "comment", "fence"])

@@ -91,6 +91,8 @@ class ShapedCopies(ShopTest):
             shape["mask"] |= {f"{each.table}.{each.names[it]}": mask for it, mask in each.masks.items()}
             shape["rename"] |= {f"{each.table}.{each.names[it]}": name for it, name in each.renames.items()}
         shape = {key: value for key, value in shape.items() if value}
+        if "mask" in shape:
+            shape["new"] = "send"
         if "hash" in shape.get("mask", {}).values():
             shape["mask_key"] = self.key
 

@@ -11,9 +11,12 @@ MASK = {"mask": {"customers.card": "hidden"}}
 
 
 class NewTables(ShopTest):
-    def start(self, rules: dict[str, Any]) -> None:
+    def write_rules(self, rules: dict[str, Any]) -> None:
         hook = {"url": self.receiver.origin, "mode": "copy"}
         self.write({"staging": self.login("copy") | rules, "hook": hook | rules, "app": {"stream": {}} | rules})
+
+    def start(self, rules: dict[str, Any]) -> None:
+        self.write_rules(rules)
         self.apply("--yes")
 
     def fence(self, key: int) -> None:
@@ -42,10 +45,9 @@ class NewTables(ShopTest):
         self.assertNotIn("CARD", self.sent())
         self.highwater("pipeline", "verify")
 
-    def test_a_hold_lasts_until_an_apply_with_consent(self) -> None:
+    def test_a_mask_holds_until_the_file_lists_the_names(self) -> None:
         self.serve()
-        self.start(MASK | {"new": "hold"})
-        self.assertIn("new: hold", self.export_has_empty_plan())
+        self.start(MASK)
         self.sql("""CREATE TABLE notes (id int PRIMARY KEY, body text); INSERT INTO notes VALUES (1, 'LATER-1');
             ALTER TABLE customers ADD phone text NOT NULL DEFAULT 'LATER-2';
             INSERT INTO customers VALUES (2, 'Bo', 'CARD-2', 'LATER-3')""")
@@ -54,6 +56,8 @@ class NewTables(ShopTest):
         self.server.stop()
         self.serve()
         self.fence(2)
+        self.assertNotIn("Release", self.apply("--yes"))
+        self.write_rules(MASK | {"reviewed": ["notes", "customers.phone"]})
         self.assertIn("Release", self.highwater("pipeline", "plan", self.file))
         self.assertNotEqual(self.server.run(["pipeline", "apply", self.file]).returncode, 0)
         self.expect("customers", "1|Ada|hidden\n2|Bo|hidden")
@@ -66,7 +70,7 @@ class NewTables(ShopTest):
         self.expect("customers", "1|Ada|hidden|LATER-2\n2|Bo|hidden|LATER-3")
         wait_until("the webhook has all", lambda: all(f"LATER-{it}" in self.sent() for it in (1, 2, 3)))
         self.highwater("pipeline", "verify")
-        self.export_has_empty_plan()
+        self.assertIn("reviewed: [customers.phone, notes]", self.export_has_empty_plan())
 
     def test_one_condition_covers_every_table(self) -> None:
         self.sql("""ALTER TABLE orders ADD tenant int DEFAULT 7; ALTER TABLE orders REPLICA IDENTITY FULL;
@@ -90,13 +94,15 @@ class NewTables(ShopTest):
     def test_a_table_that_joins_one_condition_needs_its_old_rows(self) -> None:
         self.sql("CREATE TABLE pay (id int PRIMARY KEY, tenant int)")
         self.serve()
-        rules = MASK | {"where": {"*": "tenant = 7", "customers": "true", "orders": "true"}}
+        rules: dict[str, Any] = {**MASK, "where": {"*": "tenant = 7", "customers": "true", "orders": "true"}}
         self.write({"staging": self.login("copy") | rules | {"exclude_tables": ["salaries", "pay"]}})
         self.apply("--yes")
         self.sql("""CREATE TABLE cards (id int PRIMARY KEY, card text, tenant int);
             INSERT INTO cards VALUES (1, 'own', 7), (2, 'other', 8)""")
         wait_until("the status names the table", lambda: "public.cards waits" in self.status())
 
+        rules["reviewed"] = ["cards"]
+        self.write({"staging": self.login("copy") | rules | {"exclude_tables": ["salaries", "pay"]}})
         self.assertRegex(self.apply("--yes", code=3), r'cards"? REPLICA IDENTITY FULL')
         self.apply("--yes", "--set-replica-identity")
         self.expect("cards", "1|own|7")
@@ -158,16 +164,49 @@ class NewTables(ShopTest):
         wait_until("the warning ends", lambda: statement not in state(), every=0.5, details=state)
         self.assertNotRegex(self.sent(), r"\b424242\b")
 
-    def test_the_warning_about_a_sent_column_can_be_acknowledged(self) -> None:
+    def test_a_column_that_takes_a_reviewed_name_waits_for_the_command(self) -> None:
         self.serve()
-        self.write({"staging": self.login("copy") | MASK, "app": {"stream": {}} | MASK})
-        self.assertIn("new: hold", self.apply("--yes"))
-        self.sql("ALTER TABLE customers ADD city text; UPDATE customers SET city = 'Oslo'")
-        self.expect("customers", "1|Ada|hidden|Oslo")
-        wait_until("the status warns", lambda: "new column public.customers.city" in self.status())
+        self.start(MASK)
+        self.sql("ALTER TABLE customers ADD passport text; UPDATE customers SET passport = 'LATER-1'")
+        self.fence(2)
+        self.sql("ALTER TABLE customers DROP name; ALTER TABLE customers RENAME passport TO name")
+        self.sql("UPDATE customers SET name = 'LATER-2'")
+        self.fence(3)
+        wait_until("the status has the label", lambda: "[public.customers.name#2]" in self.status())
+        self.assertNotIn("LATER", self.rows("customers") + self.sent())
 
-        subject = ["--code", "NEEDS_REVIEW", "--subject", "public.customers.city"]
-        for destination in "staging", "app":
-            self.highwater("pipeline", "acknowledge", "shop", "--destination", destination, *subject)
-        wait_until("the pipeline is healthy", lambda: "degraded" not in self.status())
-        self.assertIn("destination: app", self.export_has_empty_plan())
+        item = ["--item", "public.customers.name#2"]
+        self.highwater("pipeline", "release", "shop", "--destination", "staging", *item, "--yes")
+        wait_until("the copy has the column", lambda: "LATER-2" in self.rows("customers"))
+        self.assertNotIn("LATER", self.sent())
+
+    def test_a_dropped_table_that_waits_can_be_released_or_excluded(self) -> None:
+        hook = {"url": self.receiver.origin, "mode": "events"} | MASK
+        self.serve()
+        self.write({"hook": hook})
+        self.apply("--yes")
+        for table in "kept", "other":
+            self.sql(f"CREATE TABLE {table} (id int PRIMARY KEY, body text)")
+        wait_until("both wait", lambda: all(f"public.{it} waits" in self.status() for it in ("kept", "other")))
+        self.sql("INSERT INTO kept VALUES (1, 'LATER-1'); INSERT INTO other VALUES (1, 'LATER-2')")
+        self.sql("DROP TABLE kept, other")
+
+        self.write({"hook": hook | {"reviewed": ["kept"], "exclude_tables": ["other"]}})
+        self.apply("--yes")
+        wait_until("the released table arrives", lambda: "LATER-1" in self.sent())
+        wait_until("nothing waits", lambda: "for a review" not in self.status())
+        self.assertNotIn("LATER-2", self.sent())
+
+    def test_the_source_withholds_a_dated_copy_of_an_excluded_column(self) -> None:
+        self.serve()
+        self.write({"staging": self.login("copy")}, exclude_columns=["customers.card"])
+        self.apply("--yes")
+        self.sql("""CREATE TABLE customers_2027 (LIKE customers INCLUDING ALL);
+            INSERT INTO customers_2027 TABLE customers""")
+        self.expect("customers_2027", "1|Ada")
+        wait_until("the status has the remedy", lambda: "column.reviewed.list" in self.status())
+
+        listed = {"column.reviewed.list": "public.customers_2027.card"}
+        self.write({"staging": self.login("copy")}, exclude_columns=["customers.card"], settings=listed)
+        self.apply("--yes")
+        self.expect("customers_2027", "1|Ada|CARD-1")

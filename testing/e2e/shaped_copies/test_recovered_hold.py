@@ -16,7 +16,7 @@ class RecoveredHold(ShopTest):
         return "notes" in status and "customers.phone" in status
 
     def test_what_waited_still_waits(self) -> None:
-        rules = {"mask": {"customers.card": "hidden"}, "new": "hold"}
+        rules = {"mask": {"customers.card": "hidden"}}
         hook = {"url": self.receiver.origin, "mode": "copy"}
         self.serve()
         self.write({"staging": self.login("copy") | rules, "hook": hook | rules})
@@ -40,6 +40,8 @@ class RecoveredHold(ShopTest):
         self.assertNotIn("LATER", self.rows("notes") + self.sent())
         wait_until("the status names both again", self.names_what_waits)
 
+        listed = {"reviewed": ["notes", "customers.phone"]}
+        self.write({"staging": self.login("copy") | rules | listed, "hook": hook | rules})
         self.apply("--yes")
         self.expect("notes", "1|LATER-1")
         self.expect("customers", "1|Bo|hidden|LATER-2")

@@ -17,6 +17,9 @@ pub struct EditRequest {
     /// The new rules of one part, which may be the added one. The plan then has a preview.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shape: Option<ShapeEdit>,
+    /// The tables and columns to send, which wait for a review in one destination.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub release: Option<ReleaseEdit>,
     /// Whether to run the plan, if it needs no consent or has it.
     pub apply: bool,
     /// The `hash` of the plan to which the caller consents.
@@ -73,6 +76,36 @@ pub struct ShapeEdit {
     pub rules: String,
     /// The key of the hashes, or a reference to it. Null keeps the stored one.
     pub mask_key: Option<String>,
+}
+
+/// The secret that was generated for a webhook.
+#[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
+pub struct SigningSecret {
+    /// The secret, which begins with `whsec_`.
+    pub secret: String,
+}
+
+impl std::fmt::Debug for SigningSecret {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str("SigningSecret")
+    }
+}
+
+/// The choice of a webhook.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct WebhookQuery {
+    /// The name of a destination. Without it, the only webhook with a generated secret is meant.
+    pub destination: Option<String>,
+}
+
+/// The items to add to a destination's `reviewed`.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct ReleaseEdit {
+    /// The destination's name.
+    pub destination: String,
+    /// Each as TABLE or TABLE.COLUMN, as the status prints it.
+    pub items: Vec<String>,
 }
 
 /// The choice of a pipeline's part.

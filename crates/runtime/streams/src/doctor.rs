@@ -1,8 +1,6 @@
 //! Stream health checks for `highwater doctor`.
 
-use highwater_api::warnings::Acknowledgement;
 use highwater_cdc::rules::Warning;
-use highwater_cdc::source::CodedWarning;
 use highwater_connector::remedy::{Action, Advice};
 use highwater_connector::{Finding, Severity, advice};
 
@@ -12,15 +10,14 @@ use crate::source::log::TopicPartition;
 
 /// Checks that every stream's definition is readable, its topic exists, and its masks and rules
 /// work as written.
-pub(crate) async fn examine(service: &Service, acknowledged: &[Acknowledgement]) -> Vec<Finding> {
+pub(crate) async fn examine(service: &Service) -> Vec<Finding> {
     let mut findings = Vec::new();
     for stream in service.registry.all() {
         let TopicPartition { topic: trail, .. } = stream.resource.source();
         let finding = match service.log.topic(&trail).await {
             Ok(Some(_)) => {
                 let warnings = service.warnings(&stream).await;
-                let coded = stream.checker.latest();
-                findings.extend(findings_and_notes(&stream.name, warnings, &coded, acknowledged));
+                findings.extend(findings_for_warnings(&stream.name, warnings));
                 continue;
             }
             Ok(None) => Finding::new(
@@ -52,29 +49,6 @@ pub(crate) async fn examine(service: &Service, acknowledged: &[Acknowledgement])
     findings
 }
 
-/// Returns the findings of a stream's warnings, with the acknowledged ones as notes. `coded` has their subjects.
-fn findings_and_notes(
-    stream: &str,
-    warnings: Vec<Warning>,
-    coded: &[CodedWarning],
-    acknowledged: &[Acknowledgement],
-) -> Vec<Finding> {
-    let (accepted, open): (Vec<_>, Vec<_>) = warnings.into_iter().partition(|warning| {
-        coded.iter().any(|it| {
-            it.text == warning.what
-                && Acknowledgement::cover(acknowledged, stream, &it.code, &it.subjects)
-        })
-    });
-
-    let mut findings = findings_for_warnings(stream, open);
-    for mut note in findings_for_warnings(stream, accepted) {
-        note.severity = Severity::Note;
-        note.what = format!("{} (acknowledged)", note.what);
-        findings.push(note);
-    }
-    findings
-}
-
 /// Returns one finding for each kind of warning.
 fn findings_for_warnings(stream: &str, mut warnings: Vec<Warning>) -> Vec<Finding> {
     let finding = |warnings: &[Warning]| {
@@ -103,31 +77,4 @@ fn findings_for_warnings(stream: &str, mut warnings: Vec<Warning>) -> Vec<Findin
     };
     warnings.sort_by_key(|warning| warning.code);
     warnings.chunk_by(|one, other| one.code == other.code).filter_map(finding).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use highwater_cdc::source::warning_code::NEEDS_REVIEW;
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn only_the_acknowledged_warning_becomes_a_note() {
-        let all = json!([{ "part": "app", "code": NEEDS_REVIEW, "subject": "s.t.a" }]);
-        let all: Vec<Acknowledgement> = serde_json::from_value(all).unwrap();
-
-        let mut warnings = Vec::new();
-        let mut coded = Vec::new();
-        for column in ["s.t.a", "s.t.b"] {
-            let text = format!("{column} is new");
-            coded.push(CodedWarning::new(NEEDS_REVIEW, [column.to_owned()], text.clone()));
-            warnings.push(Warning::new(Warning::UNMATCHED, text));
-        }
-
-        let findings = findings_and_notes("app", warnings, &coded, &all);
-        let found: Vec<_> =
-            findings.iter().map(|it| (it.severity == Severity::Note, it.what.as_str())).collect();
-        assert_eq!(found, [(false, "s.t.b is new"), (true, "s.t.a is new (acknowledged)")]);
-    }
 }

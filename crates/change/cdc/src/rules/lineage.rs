@@ -10,7 +10,9 @@
 
 pub(super) mod ancestry;
 mod followed;
+pub(super) mod labels;
 mod newest;
+mod order;
 mod relatives;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -19,7 +21,9 @@ use std::sync::Arc;
 use highwater_connector::{Column, TableDescription, TableKey};
 
 use self::followed::FollowedNames;
+use self::labels::VersionLabels;
 pub(super) use self::newest::{existing, newest, present};
+pub use self::order::sort_by_history;
 use self::relatives::Originals;
 use crate::decode::{ChangeEvent, Operation};
 use crate::generated::Inputs;
@@ -108,8 +112,8 @@ impl FormerNames {
 
 struct LineageVersion {
     description: Arc<TableDescription>,
-    /// The first description of the same table.
-    first: Arc<TableDescription>,
+    /// The name in the first description of the same table.
+    first_name: String,
     /// Whether the table has taken the name of another one.
     is_replacement: bool,
     /// The current and former names of the table and of its partitioned parent tables.
@@ -124,6 +128,7 @@ struct LineageVersion {
     /// The names of columns that disappeared from the table without a recorded `DROP COLUMN`, by
     /// column ID. Such a column may reappear in a later table version.
     departed: BTreeMap<String, Names>,
+    labels: VersionLabels,
 }
 
 /// The relation between two table versions, when the newer version inherits table and column names
@@ -164,6 +169,8 @@ pub struct Lineage {
     /// The column names by table name, of the descriptions that precede reviews.
     before_reviews: BTreeMap<String, Names>,
     renames: BTreeSet<ancestry::ColumnRename>,
+    /// The labels of all tables.
+    table_labels: Names,
 }
 
 impl Lineage {
@@ -226,6 +233,9 @@ impl Lineage {
         version.inherit_inputs();
 
         self.note_renames(&version);
+        let is_early = DescribedTypes::precedes_labels(&version.description);
+        version.labels = self.labels(&version, is_early);
+        self.table_labels.extend(version.labels.table.all.iter().cloned());
 
         let version = Arc::new(version);
         if let Some(id) = identity.id {
@@ -446,7 +456,7 @@ impl LineageVersion {
         }
 
         Self {
-            first: Arc::clone(&description),
+            first_name: description.table.clone(),
             is_replacement: false,
             description,
             tables,
@@ -455,6 +465,7 @@ impl LineageVersion {
             columns,
             former,
             departed: BTreeMap::new(),
+            labels: VersionLabels::default(),
         }
     }
 
@@ -503,7 +514,7 @@ impl LineageVersion {
         }
         if relation == VersionRelation::SameTable {
             self.originals.add(&earlier.originals);
-            self.first = Arc::clone(&earlier.first);
+            self.first_name.clone_from(&earlier.first_name);
             self.is_replacement |= earlier.is_replacement;
         }
         if relation == VersionRelation::Replaced {

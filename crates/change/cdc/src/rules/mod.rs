@@ -29,7 +29,7 @@ pub use json::{
     LOB_MODE, LateColumn, LateColumns, Mask, Masks, PartialTables, ReplacingWebhook, Review,
     RowFormat, Rules, TestedColumns, catalog_with_omitted_lobs, omits_unchanged_lobs, warnings,
 };
-pub use lineage::{Aliases, DescribedTable, Lineage, TOMBSTONES, version_of};
+pub use lineage::{Aliases, DescribedTable, Lineage, TOMBSTONES, sort_by_history, version_of};
 pub use reviewed::{EVERY_TABLE, NewNames, ReviewedNames, ReviewedTable, ShapeReview};
 pub use row_versions::RowVersions;
 pub use typed::{ANY_JSON, typed_column_json_type, typed_column_value, typed_value};

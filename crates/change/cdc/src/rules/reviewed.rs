@@ -1,7 +1,7 @@
 //! The tables and columns that somebody has reviewed for a destination, and its treatment of all others.
 //!
-//! A plan *reviews* a table or column by storing its name with the destination's rules. One that
-//! appears later can *wait*: its values are not sent until another plan releases it.
+//! A plan *reviews* a table or column by storing its label with the destination's rules. One that
+//! appears later can *wait*: its values are not sent until a rule or the file's `reviewed` releases it.
 //! `shape::coverage::review` decides which ones wait.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,7 +12,8 @@ use serde::{Deserialize, Serialize};
 /// The name of the shape's entry that has the condition for every table, `new` and the reviewed names.
 pub const EVERY_TABLE: &str = "*";
 
-/// The reviewed tables by their qualified names, each with those of its columns that the rules depend on.
+/// The reviewed tables, each with those of its columns that the rules depend on. Both are given by
+/// their labels, which are their names unless another table or column had the name first.
 pub type ReviewedNames = BTreeMap<String, BTreeSet<String>>;
 
 /// The value of a destination's `new`.

@@ -34,6 +34,9 @@ pub struct DescribedTypes {
     /// Whether the description is from a release in which new tables and columns can wait for a review.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     reviewable: bool,
+    /// Whether it is from a release in which a review belongs to a column, and not to its name.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    labelled: bool,
     /// Whether the source has not read the defaults, so that those of the earlier version hold.
     #[serde(skip)]
     pub lacks_defaults: bool,
@@ -207,6 +210,11 @@ pub(crate) const fn database_name(dialect: Dialect) -> &'static str {
     }
 }
 
+fn lacks_mark(table: &TableDescription, mark: &str) -> bool {
+    let types = table.notes.as_ref().and_then(|notes| notes.get(NOTES_MEMBER));
+    types.and_then(|types| types.get(mark)).is_none()
+}
+
 impl DescribedTypes {
     /// Starts the types of a table in this database.
     pub fn new(dialect: Dialect) -> Self {
@@ -232,14 +240,24 @@ impl DescribedTypes {
 
     /// Returns true unless a description has the mark of [`Self::reviewable`].
     pub fn precedes_reviews(table: &TableDescription) -> bool {
-        let types = table.notes.as_ref().and_then(|notes| notes.get(NOTES_MEMBER));
-        types.and_then(|types| types.get("reviewable")).is_none()
+        lacks_mark(table, "reviewable")
+    }
+
+    /// Returns true unless a description has the mark of [`Self::labelled`].
+    pub fn precedes_labels(table: &TableDescription) -> bool {
+        lacks_mark(table, "labelled")
     }
 
     /// Marks a new description. Rules that an earlier release has stored can then tell what is new to them.
     #[must_use]
     pub fn reviewable(self) -> Self {
         Self { reviewable: true, ..self }
+    }
+
+    /// Marks a new description. A column that takes another's name in it does not get that column's review.
+    #[must_use]
+    pub fn labelled(self) -> Self {
+        Self { labelled: true, ..self }
     }
 
     /// States the meaning of a type's name.

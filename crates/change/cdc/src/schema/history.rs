@@ -112,6 +112,11 @@ impl SchemaHistory {
             .cloned()
     }
 
+    /// Returns the log position at which the table with this id was first described.
+    pub fn first_position(&self, id: &str) -> Option<&str> {
+        self.versions_with_id(Some(id)).iter().map(|it| it.from_position.as_str()).min()
+    }
+
     /// Returns the newest definition of each table that is not known to be dropped, sorted by name.
     ///
     /// A table whose name another table has taken stays listed under that name until its own rename
@@ -397,6 +402,7 @@ impl SchemaHistory {
             .into_iter()
             .fold(types, DescribedTypes::with)
             .reviewable()
+            .labelled()
             .store_in(&mut description);
 
         let description = Arc::new(description);

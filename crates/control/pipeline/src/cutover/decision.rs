@@ -1,5 +1,6 @@
 //! The choices of a cut-over. No I/O.
 
+use highwater_cdc::rules::NewNames;
 use highwater_cdc::rules::shape::{self, ShapeSpec};
 use highwater_pipeline_traits::connector::{Connector, Pipeline};
 use highwater_pipeline_traits::error::CommandError;
@@ -70,7 +71,11 @@ pub(super) fn refuse_shape(sink: &Connector, options: &CutoverOptions) -> Result
     let name = &sink.name;
     let spec = shape_of(sink)?;
     let obstacles = [
-        (spec.holds_new(), "new: hold", "only the reviewed tables and columns"),
+        (
+            spec.new_names() == Some(NewNames::Hold),
+            "new: hold",
+            "only the reviewed tables and columns",
+        ),
         (spec.has_masks(), "mask", "masked values"),
         (spec.has_column_lists(), "columns", "only some columns"),
         (spec.has_renames(), "rename", "other names"),

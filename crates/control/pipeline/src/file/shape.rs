@@ -1,4 +1,5 @@
-//! Reads and writes the members that shape a part's rows: `where`, `columns`, `mask`, `rename` and `new`.
+//! Reads and writes the members that shape a part's rows: `where`, `columns`, `mask`, `rename`, `new` and
+//! `reviewed`.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +19,8 @@ pub(crate) const COLUMNS: &str = "columns";
 pub(crate) const MASK: &str = "mask";
 pub(crate) const RENAME: &str = "rename";
 pub(crate) const NEW: &str = "new";
-const MEMBERS: [&str; 5] = [NEW, WHERE, COLUMNS, MASK, RENAME];
+const REVIEWED: &str = "reviewed";
+const MEMBERS: [&str; 6] = [NEW, REVIEWED, WHERE, COLUMNS, MASK, RENAME];
 
 type Result<T> = std::result::Result<T, Mistake>;
 
@@ -71,6 +73,12 @@ impl WrittenShape {
                 shape.set_new(node)?;
                 continue;
             }
+            if member == REVIEWED {
+                for item in list_items(node) {
+                    shape.add_reviewed(literal(item, "an entry of reviewed")?)?;
+                }
+                continue;
+            }
 
             for (key, node) in entries(member, node)? {
                 let is_general = member == WHERE && key == EVERY_TABLE;
@@ -90,6 +98,12 @@ impl WrittenShape {
     pub(crate) fn keep_mask(&mut self, table: String, column: String, mask: MaskSpec, line: usize) {
         self.spec.0.entry(table.clone()).or_default().mask.insert(column.clone(), mask);
         self.lines.push(RuleLine { member: MASK, table, column: Some(column), line });
+    }
+
+    /// Adds items to `reviewed`.
+    pub(crate) fn release(&mut self, items: &[String]) -> std::result::Result<(), CommandError> {
+        let added = items.iter().try_for_each(|item| self.add_reviewed(Text::from(item)));
+        added.map_err(|mistake| mistake.into_error(""))
     }
 
     /// Returns the member and the line of each rule.
@@ -155,6 +169,14 @@ impl WrittenShape {
         Ok(())
     }
 
+    fn add_reviewed(&mut self, Text { value, line }: Text) -> Result<()> {
+        let item = joined(&parts_of(&value, line)?);
+        let table = EVERY_TABLE.to_owned();
+        self.spec.0.entry(table.clone()).or_default().released.insert(item);
+        self.lines.push(RuleLine { member: REVIEWED, table, column: None, line });
+        Ok(())
+    }
+
     fn add_condition(&mut self, table: &[String], node: YamlNode) -> Result<()> {
         let subject = format!("the condition of {}", joined(table));
         let Text { value, line } = literal(node, &subject)?;
@@ -170,19 +192,10 @@ impl WrittenShape {
         Ok(())
     }
 
-    fn add_columns(
-        &mut self,
-        table: &[String],
-        YamlNode { line, content }: YamlNode,
-    ) -> Result<()> {
-        let items = match content {
-            YamlContent::Null => Vec::new(),
-            YamlContent::List(items) => items,
-            content => vec![YamlNode { line, content }],
-        };
-
+    fn add_columns(&mut self, table: &[String], node: YamlNode) -> Result<()> {
+        let line = node.line;
         let mut columns = Vec::new();
-        for item in items {
+        for item in list_items(node) {
             let Text { value, line } = literal(item, "an entry of columns")?;
             for name in value.split(',').filter(|name| !name.trim().is_empty()) {
                 columns.push(parts_of(name, line)?.join("."));
@@ -261,6 +274,11 @@ impl WrittenShape {
             None => {}
         }
 
+        let released: Vec<_> = self.spec.released().map(|item| scalar(item)).collect();
+        if !released.is_empty() {
+            lines.push(format!("{REVIEWED}: [{}]", released.join(", ")));
+        }
+
         for member in MEMBERS {
             if let Some(member_lines) = entries.remove(member) {
                 lines.push(format!("{member}:"));
@@ -315,6 +333,15 @@ fn entries(member: &str, node: YamlNode) -> Result<Vec<(String, YamlNode)>> {
         return Err(Mistake::new(line, cause, "split the destination"));
     }
     Ok(entries)
+}
+
+/// Returns the items of a list, for which a single value can stand.
+fn list_items(YamlNode { line, content }: YamlNode) -> Vec<YamlNode> {
+    match content {
+        YamlContent::Null => Vec::new(),
+        YamlContent::List(items) => items,
+        content => vec![YamlNode { line, content }],
+    }
 }
 
 /// Reads a value without references. Those could change a rule without a plan.

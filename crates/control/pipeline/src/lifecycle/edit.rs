@@ -2,7 +2,9 @@
 //! then planned and applied like any file.
 
 use highwater_api::lifecycle::{FileRequest, Phase, PipelinePlan};
-use highwater_api::pipeline_edits::{EditRequest, NewDestination, SelectableTables, ShapeEdit};
+use highwater_api::pipeline_edits::{
+    EditRequest, NewDestination, ReleaseEdit, SelectableTables, ShapeEdit,
+};
 use highwater_api::pipelines::OfferedTable;
 use highwater_connector::advice;
 use highwater_pipeline_traits::error::CommandError;
@@ -83,6 +85,13 @@ pub async fn edit(context: Context<'_>, name: &str, request: &EditRequest) -> Re
         let part = part_of(&mut spec, destination.as_deref())?;
         part.shape = WrittenShape::parse(rules)?;
         part.mask_key = mask_key.as_ref().map(Text::from).or(part.mask_key.take());
+    }
+
+    if let Some(ReleaseEdit { destination, items }) = &request.release {
+        // The status prints the name of the connector or stream.
+        let member = pipeline.members.iter().find(|it| it.stored.name == *destination);
+        let key = member.map_or(destination, |member| &member.key);
+        part_of(&mut spec, Some(key))?.shape.release(items)?;
     }
 
     let mut spec = spec.into_edit()?;

@@ -194,7 +194,7 @@ impl Fake {
         let wanted = Wanted::of(context, &spec, pipeline.source.is_some())?;
         let changes = Changes::between(context, &wanted, pipeline, &observed)?;
         let catalog = changes.form.is_some_and(|it| it.schemes()[0] == "postgres").then(catalog);
-        catalog.iter().try_for_each(|catalog| confirm(&wanted, &changes, catalog))?;
+        catalog.iter().try_for_each(|catalog| confirm(&wanted, &changes, catalog, &[]))?;
         let mut next = Self::default();
         next.add(kinds, &changes.source.after);
         for destination in &changes.destinations {

@@ -53,11 +53,12 @@ pub(crate) fn absent_entries(entries: &[String], tables: &[Listed]) -> Vec<Strin
     absent.cloned().collect()
 }
 
-/// Fails at the first name that selects nothing.
+/// Fails at the first name that selects nothing. A destination can also exclude a `dropped` table.
 pub(crate) fn confirm(
     wanted: &Wanted<'_>,
     changes: &Changes<'_>,
     catalog: &Catalog,
+    dropped: &[String],
 ) -> Result<(), CommandError> {
     let Some(spelling) = &wanted.spelling else { return Ok(()) };
     let captured = changes.captured(&changes.source.after, &catalog.tables)?;
@@ -73,7 +74,7 @@ pub(crate) fn confirm(
         has_rules: false,
     };
     let earlier = before(&changes.source, changes.form);
-    scope.confirm_tables(&wanted.spec.source.selection, &earlier)?;
+    scope.confirm_tables(&wanted.spec.source.selection, &earlier, &[])?;
 
     // All other names must be among the tables that the source captures.
     (scope.tables, scope.owner) = (&captured, "the pipeline");
@@ -82,7 +83,7 @@ pub(crate) fn confirm(
         scope.has_rules = destination.wanted.kind != Kind::Copy;
         let selection = &destination.wanted.spec.part.selection;
         let earlier = before(&destination.change, None);
-        scope.confirm_tables(selection, &earlier)?;
+        scope.confirm_tables(selection, &earlier, dropped)?;
         scope.confirm_columns(selection, &earlier)?;
     }
     Ok(())
@@ -131,7 +132,12 @@ impl NameScope<'_> {
         self.unknown(entry, "table", others.collect())
     }
 
-    fn confirm_tables(&self, selection: &Selection, earlier: &Lists) -> Result<(), CommandError> {
+    fn confirm_tables(
+        &self,
+        selection: &Selection,
+        earlier: &Lists,
+        dropped: &[String],
+    ) -> Result<(), CommandError> {
         let lists = [
             (&selection.tables, &earlier.tables),
             (&selection.exclude_tables, &earlier.exclude_tables),
@@ -145,7 +151,7 @@ impl NameScope<'_> {
                 continue;
             }
             let matcher = compiled(&entry_patterns);
-            if !names.iter().any(|name| matcher.matches(name)) {
+            if !names.iter().chain(dropped).any(|name| matcher.matches(name)) {
                 return Err(self.unknown_table(entry));
             }
         }

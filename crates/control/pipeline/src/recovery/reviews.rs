@@ -35,7 +35,7 @@ struct RecordedReview {
 pub(crate) struct RecordedReviews(BTreeMap<usize, RecordedReview>);
 
 impl RecordedReviews {
-    /// Finds the records of a checked takeover. Warns of each destination with `new: hold` that has none.
+    /// Finds the records of a checked takeover. Warns of each destination with a hold that has none.
     pub(crate) fn find(
         context: Context<'_>,
         pipeline: &str,
@@ -112,7 +112,7 @@ fn waiting_names(present: &ReviewedNames, sent: &ReviewedNames, holds_new: bool)
                 columns.iter().collect()
             }
             Some(known) if holds_new => columns.difference(known).collect(),
-            // Without a hold, a later column is sent with a warning.
+            // Without a hold, a later column is sent.
             Some(_) => continue,
         };
         waiting.extend(held.iter().map(|column| format!("column {table}.{column}")));

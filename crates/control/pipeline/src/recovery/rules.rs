@@ -4,11 +4,10 @@
 //! compared as text, so an equivalent one in another spelling counts as forgotten.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use highwater_cdc::filter::{Patterns, as_required};
 use highwater_cdc::rules::shape::{DestinationShape, ShapeSpec};
-use highwater_cdc::rules::{Lineage, ReviewedNames, ReviewedTable, shape};
+use highwater_cdc::rules::{Lineage, ReviewedNames, shape};
 use highwater_connector::{TableDescription, UrlForm, name_pattern, patterns, wildcard_pattern};
 use highwater_pipeline_traits::kind::{Settings, setting};
 use serde::{Deserialize, Serialize};
@@ -166,14 +165,9 @@ impl Rules {
             part.follow(&names);
         }
 
-        let mut lineage = Lineage::default();
-        let mut ordered = Vec::from_iter(versions);
-        ordered.sort_by_key(|it| it.version);
-        for table in ordered {
-            lineage.add(Arc::new(table.clone()));
-        }
+        let lineage = Lineage::of(versions);
         for part in self.destinations.values_mut() {
-            part.add_sent_names(&lineage);
+            part.follow_review(&lineage);
         }
 
         // A new pipeline could not repeat the rule for a column that no longer exists.
@@ -296,25 +290,13 @@ impl PartRules {
         self.followed.extend(renamed.filter(|name| names.present.contains(*name)).cloned());
     }
 
-    /// Adds the names that do not wait although no plan has stored them: those that a rule has released,
-    /// and the present names of renamed ones. Only the descriptions show that, and they are lost with the folder.
-    fn add_sent_names(&mut self, lineage: &Lineage) {
+    /// Replaces the reviewed names with the present names of what does not wait. Only the descriptions
+    /// show renames and the tables that a rule covers, and they are lost with the folder.
+    fn follow_review(&mut self, lineage: &Lineage) {
         let Some(reviewed) = &mut self.reviewed else { return };
         let Ok(spec) = ShapeSpec::parse(&self.shape) else { return };
         let Ok(shape) = DestinationShape::new(spec, Some(UNUSED_KEY)) else { return };
-
-        let tables: Vec<_> = lineage
-            .existing()
-            .map(|table| ReviewedTable { description: table.clone(), was_selected: true })
-            .collect();
-        for (table, columns) in shape.review(&shape, lineage, &tables, false).reviewed {
-            reviewed.entry(table).or_default().extend(columns);
-        }
-
-        // A table can wait under the name of a reviewed one that it has replaced.
-        for table in lineage.existing().filter(|it| shape.waiting(lineage, it).is_some()) {
-            reviewed.remove(table.identity.parents.last().map_or(&table.table, |root| &root.table));
-        }
+        *reviewed = shape.reviewed_by_present_names(lineage);
     }
 
     /// Adds a mask of a webhook or a stream.
@@ -434,6 +416,8 @@ fn covers(list: &[String], pattern: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use highwater_connector::{Column, TableIdentity};
 
     use super::*;
@@ -469,14 +453,14 @@ mod tests {
         }
 
         let spec = json!({
-            "users": { "mask": { "email": { "constant": "x" } } },
+            "users": { "where": "email is not null" },
             "*": { "reviewed": { "s.notes": [] } },
         });
         let mut config = Settings::new();
         config.insert(shape::SETTING.to_owned(), spec.to_string());
 
         let mut part = PartRules::of(&config, None);
-        part.add_sent_names(&lineage);
+        part.follow_review(&lineage);
         assert_eq!(part.reviewed, Some(ReviewedNames::new()));
     }
 

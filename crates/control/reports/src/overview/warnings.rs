@@ -4,7 +4,6 @@
 //! or settings that it is about. The two are matched by the text.
 
 use highwater_api::overview::{ConnectorOverview, PipelineOverview};
-use highwater_api::streams::StreamStatus;
 use highwater_api::warnings::{
     Acknowledgement, MISSED_CHANGES, WarningDetails, is_acceptable, is_repairable,
 };
@@ -57,17 +56,6 @@ pub(super) fn details(
 
 fn is_covered(all: &[Acknowledgement], part: &str, warning: &CodedWarning) -> bool {
     Acknowledgement::cover(all, part, &warning.code, &warning.subjects)
-}
-
-/// Marks the acknowledged warnings of streams, which already have their codes and subjects.
-pub(super) fn mark_acknowledged(streams: &mut [StreamStatus], all: &[Acknowledgement]) {
-    for stream in streams {
-        for warning in &mut stream.warning_details {
-            let code = warning.code.as_deref().unwrap_or_default();
-            warning.acknowledged =
-                Acknowledgement::cover(all, &stream.name, code, &warning.subjects);
-        }
-    }
 }
 
 /// Returns the warning about records that retention has deleted before the sink read them. A

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use highwater_cdc::columns::{ColumnName, SourceTable};
 use highwater_cdc::decode::JournalField;
 use highwater_cdc::generated::Inputs;
-use highwater_cdc::rules::Lineage;
 use highwater_cdc::rules::shape::{ShapeError, TableShape};
+use highwater_cdc::rules::{Lineage, sort_by_history};
 use highwater_cdc::schema::{ObservedColumns, SchemaChange, SchemaHistory};
 use highwater_cdc::{WithheldPart, excluded_column};
 use highwater_connector::{
@@ -402,13 +402,24 @@ impl Selector {
             && self.by_id.get(decision.id()).is_none_or(|newest| newest.is_selected)
     }
 
-    /// Returns the reason if only a pending review keeps the records of a version from the sink.
-    pub(super) fn waiting<'a>(&'a self, decision: &'a TableDecision) -> Option<&'a ShapeError> {
-        if decision.is_selected {
-            self.by_id.get(decision.id())?.waiting.as_ref()
-        } else {
-            decision.waiting.as_ref()
+    /// Returns the reason if only a pending review keeps a record of this version from the sink. If the
+    /// newest version needs no review, only the rows of an earlier one wait.
+    pub(super) fn waiting<'a>(
+        &'a self,
+        decision: &'a TableDecision,
+        has_rows: bool,
+    ) -> Option<&'a ShapeError> {
+        let newest = self.by_id.get(decision.id())?;
+        match (&decision.waiting, &newest.waiting) {
+            (None, _) if !decision.is_selected => None,
+            (_, Some(reason)) => Some(reason),
+            (own, None) => own.as_ref().filter(|_| has_rows && newest.is_selected),
         }
+    }
+
+    /// Returns true if the table that has this name now waits for a review.
+    pub(super) fn awaits_review(&self, table: &str) -> bool {
+        self.current_by_name(table).is_some_and(|decision| decision.waiting.is_some())
     }
 
     /// Returns true for the newest version of both its id and its name, unless the table is dropped.
@@ -677,41 +688,4 @@ fn all_columns(table: &TableDescription) -> Vec<Column> {
         }
     }
     columns
-}
-
-/// Sorts descriptions so that each follows the earlier ones of its id and of its name. Log positions
-/// alone would not do, because they can go back after an offset reset.
-fn sort_by_history(mut tables: Vec<Arc<TableDescription>>) -> Vec<Arc<TableDescription>> {
-    tables.sort_by_cached_key(|it| (it.from_position.clone(), it.from_index, it.key()));
-
-    // Link each description to the previous version of its name and the previous revision of its id.
-    // A chain's items are (name or id, version or revision, index in `tables`).
-    let mut predecessors = vec![Vec::<usize>::new(); tables.len()];
-    let mut by_name = BTreeSet::new();
-    let mut by_id = BTreeSet::new();
-    for (at, table) in tables.iter().enumerate() {
-        by_name.insert((&table.table, table.version, at));
-        by_id.extend(table.identity.id.as_ref().map(|id| (id, table.identity.revision, at)));
-    }
-
-    for chain in [by_name, by_id] {
-        for (before, after) in chain.iter().zip(chain.iter().skip(1)) {
-            predecessors[after.2].extend((before.0 == after.0).then_some(before.2));
-        }
-    }
-
-    // Sort topologically with a depth-first search: a description is emitted after its predecessors.
-    let mut sorted = Vec::new();
-    let mut is_seen = vec![false; tables.len()];
-    for first in 0..tables.len() {
-        let mut path = Vec::from_iter((!is_seen[first]).then_some(first));
-        while let Some(&at) = path.last() {
-            is_seen[at] = true;
-            match predecessors[at].iter().find(|before| !is_seen[**before]) {
-                Some(before) => path.push(*before),
-                None => sorted.extend(path.pop().map(|at| Arc::clone(&tables[at]))),
-            }
-        }
-    }
-    sorted
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use highwater_api::lifecycle::{Effect, FileRequest, PipelinePlan, PlanState, PlanStep};
 use highwater_api::overview::{ConnectorHealth, ConnectorOverview};
+use highwater_api::pipeline_edits::{EditRequest, ReleaseEdit};
 use highwater_pipeline::file::PipelineSpec;
 use highwater_pipeline::lifecycle::{PIPELINES, UNCONFIRMED};
 use highwater_pipeline::source::{consents_to_identity, may_lack_identity};
@@ -147,6 +148,20 @@ pub(super) async fn send_with_consent<T: Serialize>(
         printed = plan.notes;
         plan = send(&approved(plan.hash)).await?;
     }
+}
+
+/// Releases tables and columns that wait for a review, with `yes` or the terminal's consent.
+pub(super) async fn release(
+    api: &dyn Server,
+    terminal: &Terminal,
+    path: &str,
+    release: ReleaseEdit,
+    yes: bool,
+) -> Result<PipelinePlan, CommandError> {
+    let edit = EditRequest { release: Some(release), ..Default::default() };
+    let hash = if yes { Some(post::<PipelinePlan>(api, path, &edit).await?.hash) } else { None };
+    let applied = |approve| EditRequest { apply: true, approve, ..edit.clone() };
+    send_with_consent(api, terminal, path, &applied(hash), |hash| applied(Some(hash))).await
 }
 
 /// Applies a file, with the consent of `request` or of the terminal.

@@ -26,8 +26,11 @@ pub(super) struct ShapedChange<'a> {
 ///
 /// A review releases tables or columns, whose earlier rows a client that resumed would never get.
 fn shaped_contract(contract: ContractHash, shape: &DestinationShape) -> ContractHash {
-    let with_rules = contract.and(&shape.digest());
-    shape.spec().reviewed().map_or(with_rules, |reviewed| with_rules.and(reviewed))
+    let spec = shape.spec();
+    // A plan stores what it releases, so its file can drop the item again without a new contract.
+    let released = spec.released().filter(|_| !spec.is_labelled());
+    let with_rules = released.fold(contract.and(&shape.digest()), ContractHash::and);
+    spec.reviewed().map_or(with_rules, |reviewed| with_rules.and(reviewed))
 }
 
 impl StreamContext {

@@ -1,13 +1,13 @@
 //! Checks a stream's masks and rules against its tables and its source (rule U5 in
 //! `internals/invariants.md`).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_cdc::rules::events::WhenProblem;
 use highwater_cdc::rules::{LateColumns, OldValues, Review, RowVersions, SourceCatalog, Warning};
-use highwater_cdc::source::{CodedWarning, warning_code};
+use highwater_cdc::source::CodedWarning;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
@@ -41,8 +41,6 @@ struct ShapeWarnings {
     general: Vec<String>,
     /// The warning about each filtered table whose old rows the source does not log.
     unlogged: Vec<String>,
-    /// The warning about each later column of a masked table, by the column's qualified name.
-    unreviewed: BTreeMap<String, String>,
 }
 
 /// A source's latest answer to one question, with its time.
@@ -126,13 +124,8 @@ impl Checker {
             found.push(Warning::new(Warning::UNMATCHED, what));
         }
 
-        let mut coded: Vec<_> =
+        let coded =
             found.iter().map(|it| CodedWarning::general(it.code, it.what.clone())).collect();
-        for (column, what) in of_shape.unreviewed {
-            coded.push(CodedWarning::new(warning_code::NEEDS_REVIEW, [column], what.clone()));
-            found.push(Warning::new(Warning::UNMATCHED, what));
-        }
-
         *self.latest.lock() = LatestCheck { started, described_until, warnings: coded };
         found
     }
@@ -258,6 +251,5 @@ async fn shape_warnings(
     Some(topic.with_lineage(|lineage| ShapeWarnings {
         general: shape.warnings(lineage, &resource.rules, &resource.masks),
         unlogged: shape.unlogged_tables(lineage, &resource.rules, unlogged),
-        unreviewed: shape.unreviewed_columns(lineage, &resource.rules, &resource.masks),
     }))
 }

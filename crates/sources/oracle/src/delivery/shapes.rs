@@ -35,6 +35,7 @@ pub(crate) struct Shapes {
 struct DescriptionSummary {
     has_id: bool,
     precedes_reviews: bool,
+    precedes_labels: bool,
     columns: Vec<String>,
 }
 
@@ -44,6 +45,7 @@ impl DescriptionSummary {
         Self {
             has_id: description.identity.id.is_some(),
             precedes_reviews: DescribedTypes::precedes_reviews(description),
+            precedes_labels: DescribedTypes::precedes_labels(description),
             columns,
         }
     }
@@ -127,8 +129,12 @@ impl Shapes {
     /// Marks a description as new to the destinations' rules that an earlier release has stored (rule R16). One
     /// that replaces a description of that release stays unmarked, or a table that is being sent would begin to wait.
     pub(super) fn marked(&self, mut description: TableDescription) -> TableDescription {
-        if self.described.get(&description.key()).is_none_or(|stored| !stored.precedes_reviews) {
+        let stored = self.described.get(&description.key());
+        if stored.is_none_or(|stored| !stored.precedes_reviews) {
             DescribedTypes::of(&description).reviewable().store_in(&mut description);
+        }
+        if stored.is_none_or(|stored| !stored.precedes_labels) {
+            DescribedTypes::of(&description).labelled().store_in(&mut description);
         }
         description
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use highwater_connector::{Column, TableDescription, TableKey};
 
+use super::labels::Labels;
 use super::relatives::Originals;
 use super::{Lineage, LineageVersion, Names, VersionRelation};
 use crate::generated::Inputs;
@@ -16,8 +17,10 @@ pub(crate) struct TableAncestry {
     /// Those names, with all earlier and later ones of the table.
     pub(crate) all_names: Names,
     pub(crate) originals: Originals,
-    /// The table's first description.
-    pub(crate) first: Arc<TableDescription>,
+    /// The table's labels, with those of its later names.
+    pub(crate) labels: Labels,
+    /// Whether the table had another name in its first description.
+    pub(crate) is_renamed: bool,
     /// Whether the table has taken the name of another one.
     pub(crate) is_replacement: bool,
     /// One item for each column of the description.
@@ -37,6 +40,8 @@ pub(crate) struct ColumnAncestry {
     pub(crate) later: Names,
     /// The names of the columns that it may have been, or is generated from.
     pub(crate) possible: Names,
+    /// Its labels, with those of its later names.
+    pub(crate) labels: Labels,
 }
 
 /// A proved rename of a column, under one of its table's names.
@@ -99,11 +104,14 @@ impl Lineage {
 
         let other_names = version.tables.union(&newest.tables).cloned();
         let inputs = Inputs::of(&newest.description);
+        let mut labels = version.labels.table.clone();
+        labels.all.extend(newest.labels.table.all.iter().cloned());
         TableAncestry {
             parent_names: self.parent_aliases(table).collect(),
             all_names: self.parent_aliases(table).chain(other_names).collect(),
             originals: self.originals_of(&version),
-            first: Arc::clone(&version.first),
+            labels,
+            is_renamed: version.first_name != table.table,
             is_replacement: version.is_replacement,
             columns: table.columns.iter().map(|it| version.ancestry(it, newest, &inputs)).collect(),
             added_later,
@@ -157,6 +165,8 @@ impl Lineage {
 
         self.relate(&mut version);
         version.inherit_inputs();
+        let is_early = false;
+        version.labels = self.labels(&version, is_early);
         version
     }
 
@@ -225,7 +235,17 @@ impl LineageVersion {
             names.possible.extend(former.possible.iter().cloned());
         }
 
+        let mut labelled = self.columns.iter().zip(&self.labels.columns);
+        if let Some((_, labels)) = labelled.find(|(own, _)| own.name == column.name) {
+            names.labels = labels.clone();
+        }
+
         let Some(id) = &column.id else { return names };
+        let mut labelled = newest.columns.iter().zip(&newest.labels.columns);
+        if let Some((_, labels)) = labelled.find(|(later, _)| later.id == column.id) {
+            names.labels.all.extend(labels.all.iter().cloned());
+        }
+
         let input_ids = inputs.read_by(id);
         for (later, former) in newest.each_column() {
             if later.id == column.id {

@@ -115,7 +115,7 @@ impl Lineage {
     }
 
     /// Returns the newest version of the last table that had this name.
-    fn newest_version_named(&self, name: &str) -> Option<&LineageVersion> {
+    pub(super) fn newest_version_named(&self, name: &str) -> Option<&LineageVersion> {
         let named = self.newest_by_name.get(name)?;
         let id = named.description.identity.id.as_ref();
         Some(id.and_then(|id| self.newest_by_id.get(id)).unwrap_or(named))
@@ -124,7 +124,7 @@ impl Lineage {
 
 impl LineageVersion {
     /// Returns true if this version has more than half of the column names of `other`.
-    fn has_most_columns_of(&self, other: &Self) -> bool {
+    pub(super) fn has_most_columns_of(&self, other: &Self) -> bool {
         let names = other.columns.iter().map(|column| &column.name);
         let shared = names.filter(|name| self.columns.iter().any(|own| own.name == **name));
         2 * shared.count() > other.columns.len()

@@ -2,12 +2,10 @@
 //!
 //! A *holder* of a name is a column that has, had or will have that name.
 
-use std::collections::BTreeMap;
-
 use highwater_connector::{TableDescription, name_parts, nearest};
 use serde_json::Value;
 
-use super::coverage::review::Unreviewed;
+use super::coverage::review::{Unreviewed, column_entry, release_remedy};
 use super::error::{ShapeError, ShapeRule};
 use super::mask::{ColumnMask, MaskSpec};
 use super::parser::RowCondition;
@@ -78,7 +76,6 @@ impl DestinationShape {
             facts,
             columns: columns.collect(),
             warnings: Vec::new(),
-            unreviewed: BTreeMap::new(),
         };
 
         // A partition that is published under its root's name is described without columns.
@@ -110,7 +107,6 @@ impl DestinationShape {
             is_for_events: self.is_for_events,
             shows_deleted_keys: self.shows_deleted_keys,
             warnings: binder.warnings,
-            unreviewed: binder.unreviewed,
         };
         shape.description = shape.describe();
         Ok(shape)
@@ -185,7 +181,6 @@ struct ShapeBinder<'a> {
     facts: &'a [SourceColumn],
     columns: Vec<ShapedColumn>,
     warnings: Vec<String>,
-    unreviewed: BTreeMap<String, String>,
 }
 
 impl<'a> ShapeBinder<'a> {
@@ -412,33 +407,20 @@ impl<'a> ShapeBinder<'a> {
         Ok(())
     }
 
-    /// Empties the columns that wait for a review, and warns about them and about those that are sent without one.
+    /// Empties the columns that wait for a review, and warns about them.
     fn apply_review(&mut self, unreviewed: Unreviewed) -> Result<(), ShapeError> {
-        let (mut later, is_held) = match unreviewed {
-            Unreviewed::Table(_) => return Ok(()),
-            Unreviewed::Held(columns) => (columns, true),
-            Unreviewed::Sent(columns) => (columns, false),
-        };
+        let Unreviewed::Columns(mut later) = unreviewed else { return Ok(()) };
         later.retain(|at| self.columns[*at].target.is_some() && self.columns[*at].mask.is_none());
 
         let table = &self.table.table;
         for at in later {
             let column = &self.table.columns[at];
             let name = &column.name;
-            if !is_held {
-                let text = format!(
-                    "new column {table}.{name} is sent as it is, although its table has masks; mask it, \
-                     leave it out, or write `new: send`"
-                );
-                self.unreviewed.insert(format!("{table}.{name}"), text);
-                continue;
-            }
-
-            let remedy = "mask it, or send it as it is: apply the pipeline's file with consent";
+            let remedy = release_remedy(&[column_entry(self.ancestry, at)]);
             let described = self.types.column(column);
             let mask = ColumnMask::new(&MaskSpec::Null, column, described, None).map_err(|_| {
                 let what = format!("key column {table}.{name} waits for a review");
-                ShapeRule::New.error(EVERY_TABLE, what, remedy)
+                ShapeRule::New.error(EVERY_TABLE, what, &remedy)
             })?;
             self.columns[at].mask = Some(mask);
             self.warnings.push(format!(

@@ -66,19 +66,6 @@ impl DestinationShape {
         Vec::from_iter(warnings)
     }
 
-    /// Returns [`TableShape::unreviewed_columns`] of all existing tables in `selection`.
-    pub fn unreviewed_columns(
-        &self,
-        lineage: &Lineage,
-        selection: &Rules,
-        masks: &Masks,
-    ) -> BTreeMap<String, String> {
-        let tables = selected_tables(lineage, selection).into_iter();
-        let shapes = tables
-            .filter_map(|table| self.bind_without_removed(lineage, table, masks).ok().flatten());
-        shapes.flat_map(|shape| shape.unreviewed).collect()
-    }
-
     /// Returns a warning for each table in `selection` whose condition needs old rows that it does not log.
     /// No plan has checked a later table that the condition for every table has released.
     pub fn unlogged_tables(

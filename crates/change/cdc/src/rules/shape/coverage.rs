@@ -12,6 +12,8 @@
 //! own.
 
 mod journal;
+#[cfg(test)]
+mod migration_tests;
 pub(super) mod review;
 #[cfg(test)]
 mod tests;

@@ -76,6 +76,13 @@ pub struct TableShapeSpec {
     /// The tables and columns that are not new. Only [`EVERY_TABLE`] has them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reviewed: Option<ReviewedNames>,
+    /// False if a release without labels has stored `reviewed`. It then lacks most columns, unless
+    /// `new` is hold.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub labelled: bool,
+    /// The tables and columns that the file lists as `reviewed`. Only [`EVERY_TABLE`] has them.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub released: BTreeSet<String>,
 }
 
 impl ShapeSpec {
@@ -111,9 +118,27 @@ impl ShapeSpec {
         self.0.get(EVERY_TABLE)?.new
     }
 
-    /// Returns true if every later table and column waits.
+    /// Returns true if every later table and column waits, which is the default with a mask.
     pub fn holds_new(&self) -> bool {
-        self.new_names() == Some(NewNames::Hold)
+        match self.new_names() {
+            Some(new) => new == NewNames::Hold,
+            None => self.0.values().any(|table| !table.mask.is_empty()),
+        }
+    }
+
+    /// Returns true if a plan has stored the reviewed names as labels.
+    pub fn is_labelled(&self) -> bool {
+        self.0.get(EVERY_TABLE).is_some_and(|general| general.labelled)
+    }
+
+    /// Returns true if only a mask causes the hold, and no plan has stored the columns for it.
+    pub(super) fn lacks_reviewed_columns(&self) -> bool {
+        self.new_names().is_none() && !self.is_labelled()
+    }
+
+    /// Returns the tables and columns that the file lists as `reviewed`.
+    pub fn released(&self) -> impl Iterator<Item = &String> {
+        self.0.get(EVERY_TABLE).into_iter().flat_map(|general| &general.released)
     }
 
     /// Returns the reviewed names, if a plan has stored any.
@@ -123,8 +148,25 @@ impl ShapeSpec {
 
     /// Returns the rules with other reviewed names. Without any, they are as a file has them.
     #[must_use]
-    pub fn with_reviewed(mut self, reviewed: Option<ReviewedNames>) -> Self {
-        self.0.entry(EVERY_TABLE.to_owned()).or_default().reviewed = reviewed;
+    pub fn with_reviewed(self, reviewed: Option<ReviewedNames>) -> Self {
+        self.with_general(|general| {
+            general.labelled = reviewed.is_some();
+            general.reviewed = reviewed;
+        })
+    }
+
+    /// Returns the rules with the reviewed names of `stored`, in the form in which it has them.
+    #[must_use]
+    pub fn with_review_of(self, stored: &Self) -> Self {
+        self.with_general(|general| {
+            general.labelled = stored.is_labelled();
+            general.reviewed = stored.reviewed().cloned();
+        })
+    }
+
+    /// Changes the entry [`EVERY_TABLE`], which exists only if it has a member.
+    fn with_general(mut self, change: impl FnOnce(&mut TableShapeSpec)) -> Self {
+        change(self.0.entry(EVERY_TABLE.to_owned()).or_default());
         self.0.retain(|table, rules| table != EVERY_TABLE || *rules != TableShapeSpec::default());
         self
     }
@@ -189,13 +231,16 @@ impl ShapeEntry {
             condition: spec.condition.clone(),
             new: spec.new,
             reviewed: spec.reviewed.clone(),
+            labelled: spec.labelled,
+            released: spec.released.clone(),
             ..TableShapeSpec::default()
         };
         if table == EVERY_TABLE && *spec != general {
             let what = "only a condition can apply to every table";
             return Err(ShapeRule::Where.error(table, what, "name the table in the other rules"));
         }
-        if table != EVERY_TABLE && (spec.new.is_some() || spec.reviewed.is_some()) {
+        let has_review = spec.new.is_some() || spec.reviewed.is_some() || !spec.released.is_empty();
+        if table != EVERY_TABLE && has_review {
             let what = "it applies to the whole destination";
             return Err(ShapeRule::New.error(table, what, "move it to the entry *"));
         }
@@ -220,7 +265,7 @@ impl ShapeEntry {
             return Err(ShapeRule::Rename.error(table, what, "choose another name").at(column));
         }
         // Each bound table keeps a copy of its entries, and the reviewed names can be many.
-        let spec = TableShapeSpec { reviewed: None, ..spec.clone() };
+        let spec = TableShapeSpec { reviewed: None, released: BTreeSet::new(), ..spec.clone() };
         Ok(Self { table: table.to_owned(), spec, condition })
     }
 
@@ -297,7 +342,8 @@ impl DestinationShape {
 
         let key = key.map(|key| hmac::Key::new(hmac::HMAC_SHA256, key.as_bytes()));
         // A review changes no rule, so a webhook's dead letters stay valid.
-        let rules = spec.clone().with_reviewed(None).to_setting();
+        let rules = spec.clone().with_reviewed(None).with_general(|it| it.released.clear());
+        let rules = rules.to_setting();
         let digest = new_id(&[&rules, &key.as_ref().map(key_id).unwrap_or_default()]);
         Ok(Self {
             spec,
@@ -308,6 +354,11 @@ impl DestinationShape {
             is_for_events: false,
             shows_deleted_keys: false,
         })
+    }
+
+    /// Returns the rules with other reviewed names.
+    pub(super) fn with_reviewed(&self, reviewed: ReviewedNames) -> Self {
+        Self { spec: self.spec.clone().with_reviewed(Some(reviewed)), ..self.clone() }
     }
 
     /// Returns the rules for a destination of events. An update that enters or leaves a condition then

@@ -1,7 +1,6 @@
 //! The rules of one table version, with their names resolved.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 
 use highwater_connector::TableDescription;
 
@@ -60,7 +59,6 @@ pub struct TableShape {
     pub(super) shows_deleted_keys: bool,
     pub(super) fingerprint: String,
     pub(super) warnings: Vec<String>,
-    pub(super) unreviewed: BTreeMap<String, String>,
 }
 
 impl TableShape {
@@ -87,11 +85,6 @@ impl TableShape {
     /// Returns the rules that match no column, and the columns that are withheld without a rule.
     pub fn warnings(&self) -> &[String] {
         &self.warnings
-    }
-
-    /// Returns a warning for each later column that is sent although the table has masks, by its qualified name.
-    pub const fn unreviewed_columns(&self) -> &BTreeMap<String, String> {
-        &self.unreviewed
     }
 
     /// Returns the condition, with this version's column names.

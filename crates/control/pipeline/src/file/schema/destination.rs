@@ -34,15 +34,20 @@ pub(super) struct Destination {
     /// Whether a webhook or Kafka gets only the application's changes, or keeps a copy of the rows.
     /// Redis keeps a copy, or with invalidate only loses the keys of changed rows.
     mode: Option<Mode>,
-    /// A webhook's signing secret, or a reference to it.
+    /// A webhook's signing secret, a reference to it, or `none` for unsigned requests. By default, one is generated.
     secret: Option<String>,
     /// Makes a webhook send arrays of events.
     batch: Option<Batch>,
+    /// How long the embedded log keeps the changes that this destination has not received. By default,
+    /// events stay until the source's WAL exceeds its budget. With always, they stay even then.
+    keep: Option<Keep>,
     /// Makes the destination a data stream with these attributes.
     stream: Option<Nullable<Map<String, Value>>>,
-    /// Whether later tables and columns wait for a review. By default, a later table waits if it
-    /// has a column with the name of a masked or tested one.
+    /// Whether later tables and columns wait for a review. With a mask, the default is hold.
+    /// Otherwise, a later table waits if it has a column with the name of a tested one.
     new: Option<NewNames>,
+    /// The later tables and columns that are sent as they are, as TABLE or TABLE.COLUMN.
+    reviewed: Option<Names>,
     /// The condition that a row must match, by table, such as region = 'eu' and total >= 10. The
     /// table * stands for all others.
     r#where: Option<Rules<String>>,
@@ -100,6 +105,14 @@ enum Mode {
 enum NewNames {
     Hold,
     Send,
+}
+
+#[derive(JsonSchema)]
+#[schemars(rename_all = "lowercase")]
+enum Keep {
+    Auto,
+    Always,
+    Retention,
 }
 
 #[derive(JsonSchema)]

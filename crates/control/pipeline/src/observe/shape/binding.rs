@@ -1,7 +1,6 @@
 //! Applies a destination's rules to the tables of its source, with the sinks' own code. No I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use highwater_cdc::decode::JournalField;
 use highwater_cdc::rules::shape::{
@@ -42,11 +41,10 @@ impl KnownTables {
         mut versions: Vec<TableDescription>,
     ) -> Self {
         versions.sort_by_key(|it| it.version);
-        let mut lineage = Lineage::default();
+        let lineage = Lineage::of(&versions);
         let mut newest = BTreeMap::new();
 
         for table in &versions {
-            lineage.add(Arc::new(table.clone()));
             if !table.identity.is_displaced {
                 newest.insert(table.table.clone(), table.clone());
             }
@@ -150,15 +148,8 @@ impl<'a> DestinationView<'a> {
         self.tables.catalog.tables.keys().filter(is_selected).collect()
     }
 
-    /// Returns true if a described table, or one of its columns, waits for a review.
-    pub(super) fn awaits_review(&self) -> bool {
-        let lineage = &self.tables.lineage;
-        let mut selected = lineage.existing().filter(|it| self.narrowing.selects(&it.table));
-        selected.any(|table| self.shape.awaits_review(lineage, table))
-    }
-
     /// Reviews the selected tables. `earlier` is the destination before the change, unless it is new.
-    pub(super) fn review(&self, earlier: Option<&Self>, releases_all: bool) -> ShapeReview {
+    pub(super) fn review(&self, earlier: Option<&Self>) -> ShapeReview {
         let KnownTables { catalog, lineage, newest, .. } = self.tables;
         let received = earlier.map(Self::selected).unwrap_or_default();
 
@@ -173,7 +164,7 @@ impl<'a> DestinationView<'a> {
         }
 
         let earlier_shape = earlier.map_or(&self.shape, |view| &view.shape);
-        self.shape.review(earlier_shape, lineage, &tables, releases_all)
+        self.shape.review(earlier_shape, lineage, &tables)
     }
 
     /// Returns a table's rules. Its descriptions come first, because they know its former names.

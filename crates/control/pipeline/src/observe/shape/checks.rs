@@ -85,12 +85,11 @@ impl Checks<'_> {
         &self,
         changes: &mut Changes<'_>,
         unmet: &UnmetNeeds,
-        is_review_due: bool,
     ) -> Result<BTreeMap<String, Vec<String>>> {
         Box::pin(self.confirm_source_columns(&changes.source)).await?;
 
         let mut reshaped = BTreeMap::new();
-        if !is_review_due && due_destinations(changes).is_empty() {
+        if due_destinations(changes).is_empty() {
             return Ok(reshaped);
         }
 
@@ -396,8 +395,9 @@ impl Checks<'_> {
         tables.retain(|table| view.reshapes(&earlier, table, is_rekeyed) || is_respelled(table));
 
         let is_comparable = changes.form.is_some_and(|form| form.kind().is_comparable());
-        if !is_comparable {
-            // The destination then reports that a released table needs a snapshot.
+        // A released table continues from its position, unless an earlier release has passed its changes.
+        // If this source cannot read it again, the destination reports that it needs a snapshot.
+        if earlier.shape.spec().is_labelled() || !is_comparable {
             tables.retain(|table| !destination.released.contains(*table));
         }
 

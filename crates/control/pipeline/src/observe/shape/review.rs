@@ -2,9 +2,9 @@
 //! (rule R16).
 //!
 //! A table or column that appears after a destination's rules (its shape) were written may need a
-//! rule too. With `new: hold`, or if a table resembles one with rules, it waits: the destination
-//! does not get it. A person who applies the whole file reviews it, which releases it. The reviewed
-//! names are stored with the destination's rules.
+//! rule too. With a mask or `new: hold`, or if a table resembles one with rules, it waits: the
+//! destination does not get it. Only a rule for it, or an item of `reviewed`, releases it. The
+//! reviewed names are stored with the destination's rules.
 //!
 //! A takeover, or recovery, is the setup of a pipeline by `--recover`. `Kind::Sink` is a sink that
 //! is neither a copy nor a webhook, and is never reviewed.
@@ -12,8 +12,8 @@
 use std::collections::BTreeSet;
 
 use highwater_cdc::decode::JournalField;
-use highwater_cdc::rules::SourceCatalog;
 use highwater_cdc::rules::shape::DestinationShape;
+use highwater_cdc::rules::{Lineage, SourceCatalog};
 use highwater_connector::TableDescription;
 use highwater_pipeline_traits::error::CommandError;
 use highwater_pipeline_traits::kind::Settings;
@@ -21,12 +21,15 @@ use highwater_pipeline_traits::selection::versions;
 
 use super::binding::{DestinationView, KnownTables};
 use super::checks::{ANY_KEY, earlier_shape};
+use crate::file::shape::may_be_same_table;
 use crate::model::pipeline::Kind;
 use crate::model::selection::Lists;
 use crate::observe::checks::Checks;
+use crate::observe::row_rules::DESCRIPTION_TIMEOUT;
 use crate::plan::changes::{Change, Changes, DestinationChange};
 use crate::plan::copies::overwrite::{is_part_of_takeover, is_takeover};
 use crate::plan::shape::settings::{set_reviewed, stored_shape};
+use crate::waiting::catch_up::barrier;
 
 type Result<T> = std::result::Result<T, CommandError>;
 
@@ -44,39 +47,54 @@ fn changes_rules(change: &Change) -> bool {
     })
 }
 
+/// Adds the new items of `reviewed` that name nothing in `released`, such as a dropped table.
+fn add_unmatched_items(change: &Change, released: &mut Vec<String>) {
+    let before = earlier_shape(change);
+    for item in stored_shape(&change.after).released() {
+        let name = item.split('#').next().unwrap_or(item);
+        if before.released().all(|earlier| earlier != item)
+            && !released.iter().any(|other| may_be_same_table(other, name))
+        {
+            released.push(item.clone());
+        }
+    }
+}
+
 impl Checks<'_> {
-    /// Returns true if somebody applies a whole file. A restart, an edit and a recovery release nothing.
-    fn releases_waiting(&self, changes: &Changes<'_>) -> bool {
+    /// Returns true if somebody applies a whole file, and so can fix what a later table needs.
+    fn is_whole_file(&self, changes: &Changes<'_>) -> bool {
         !self.wanted.spec.is_edit
             && !self.wanted.spec.is_unattended
             && !is_part_of_takeover(changes)
     }
 
-    /// Returns true if this change can release a table or column that waits. It does not contact the source,
-    /// because an unchanged file must not depend on it.
-    pub(crate) async fn is_review_due(&self, changes: &Changes<'_>) -> Result<bool> {
-        let mut stored = Vec::new();
-        for DestinationChange { wanted, change, .. } in &changes.destinations {
-            if let Some(before) = &change.before
-                && wanted.kind != Kind::Sink
-                && shape_of(before).needs_review()
-            {
-                stored.push(before);
-            }
+    /// Returns the dropped tables whose changes wait for a review. No catalog has them, but a
+    /// destination must be able to exclude them.
+    pub(crate) async fn dropped_waiting_tables(
+        &self,
+        changes: &Changes<'_>,
+    ) -> Result<Vec<String>> {
+        let stored = changes.destinations.iter().filter_map(|it| it.change.before.as_ref());
+        let shapes: Vec<_> = stored.map(shape_of).filter(DestinationShape::needs_review).collect();
+        let excluded = |config: &Settings| Lists::of(config, None).exclude_tables;
+        let excludes_more = |change: &Change| {
+            change.before.as_ref().is_some_and(|it| excluded(it) != excluded(&change.after))
+        };
+        if shapes.is_empty() || !changes.destinations.iter().any(|it| excludes_more(&it.change)) {
+            return Ok(Vec::new());
         }
 
-        if stored.is_empty() || !self.releases_waiting(changes) {
-            return Ok(false);
-        }
+        // An exclusion often follows the drop, which the source may have yet to read.
+        let caught_up = Box::pin(barrier(self.context.api, &self.pipeline.name));
+        drop(tokio::time::timeout(DESCRIPTION_TIMEOUT, caught_up).await);
 
-        let described = versions(self.context.api, &self.pipeline.name).await?;
-        let tables = KnownTables::new(SourceCatalog::default(), Vec::new(), Vec::new(), described);
-        for config in stored {
-            if DestinationView::new(&tables, config, shape_of(config))?.awaits_review() {
-                return Ok(true);
-            }
-        }
-        Ok(false)
+        let mut tables = versions(self.context.api, &self.pipeline.name).await?;
+        let lineage = Lineage::of(&tables);
+        tables.retain(|table| {
+            table.identity.is_dropped
+                && shapes.iter().any(|it| it.waiting(&lineage, table).is_some())
+        });
+        Ok(tables.into_iter().map(|table| table.table).collect())
     }
 
     /// Returns the tables that wait before a destination's `change`, and not after it. For a whole file, it
@@ -93,25 +111,23 @@ impl Checks<'_> {
 
         let earlier = shape_of(before);
         let mut released = tables.waiting(&earlier);
-        if self.releases_waiting(changes) {
+        let still_waiting = tables.waiting(&shape_of(&change.after));
+        if self.is_whole_file(changes) {
             released.extend(tables.later_filtered(&earlier));
-        } else {
-            let still_waiting = tables.waiting(&shape_of(&change.after));
-            released.retain(|table| !still_waiting.contains(table));
         }
+        released.retain(|table| !still_waiting.contains(table));
         released
     }
 
-    /// Puts the reviewed names into the planned settings of each destination whose rules change, or
-    /// in which something is released. Also fills in its `released`.
+    /// Puts the reviewed names into the planned settings of each destination whose rules change. Also
+    /// fills in its `released`.
     pub(super) fn review(&self, changes: &mut Changes<'_>, tables: &KnownTables) -> Result<()> {
         let is_recovery = is_takeover(changes);
-        let releases_all = self.releases_waiting(changes);
         for DestinationChange { wanted, change, released, .. } in &mut changes.destinations {
             // `stored_shape` parses the rules in any settings, here the planned ones.
             let has_rules =
                 !stored_shape(&change.after).is_empty() || !earlier_shape(change).is_empty();
-            if wanted.kind == Kind::Sink || !has_rules {
+            if wanted.kind == Kind::Sink || !has_rules || !changes_rules(change) {
                 continue;
             }
 
@@ -123,13 +139,10 @@ impl Checks<'_> {
                 before => before.as_ref(),
             };
             let earlier = earlier.map(|it| DestinationView::new(tables, it, shape_of(it)));
-            let review = view.review(earlier.transpose()?.as_ref(), releases_all);
-            let is_changed = changes_rules(change);
-            if !is_changed && review.released.is_empty() {
-                continue;
-            }
+            let review = view.review(earlier.transpose()?.as_ref());
 
             *released = review.released;
+            add_unmatched_items(change, released);
             // Nothing can wait under these rules, so no names are stored.
             if !view.shape.needs_review() {
                 set_reviewed(change, None);
@@ -137,20 +150,17 @@ impl Checks<'_> {
             }
 
             let key = &wanted.spec.key;
-            if !is_recovery && is_changed && view.shape.spec().new_names().is_none() {
+            if !is_recovery && !view.shape.spec().holds_new() {
                 self.context.api.operator().note(&format!(
                     "Add `new: hold` to {key}, so that later tables and columns wait until you have \
                      reviewed them."
                 ));
             }
             // ServiceNow's journal table has the comments of all other tables.
-            if is_changed
-                && view.shape.spec().holds_new()
-                && review.reviewed.contains_key(JournalField::TABLE)
-            {
+            if view.shape.spec().holds_new() && review.reviewed.contains_key(JournalField::TABLE) {
                 self.context.api.operator().note(&format!(
-                    "With `new: hold`, {key} gets only the journal entries whose field is a column of \
-                     one of its tables."
+                    "Without `new: send`, {key} gets only the journal entries whose field is a column \
+                     of one of its tables."
                 ));
             }
             set_reviewed(change, Some(review.reviewed));

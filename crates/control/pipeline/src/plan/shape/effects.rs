@@ -58,7 +58,7 @@ impl ShapeDifference {
     fn compare_reviews(&mut self, before: &ShapeSpec, after: &ShapeSpec) {
         let later = "later tables and columns".to_owned();
         match (before.new_names(), after.new_names()) {
-            (old, new) if old == new => {}
+            (old, new) if old == new || before.holds_new() && after.holds_new() => {}
             (_, Some(NewNames::Hold)) => self.held.push(later),
             (Some(NewNames::Hold), _) => self.unheld.push(later),
             (None, _) if before.has_masks() || before.has_filters() => self.unheld.push(later),

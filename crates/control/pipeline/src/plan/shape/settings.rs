@@ -16,14 +16,19 @@ pub(crate) fn stored_shape(config: &Settings) -> ShapeSpec {
     ShapeSpec::parse(setting(config, SETTING)).unwrap_or_default()
 }
 
-/// Gives a part's next rules these reviewed names. If they equal the stored rules, so does their text.
+/// Gives a part's next rules these reviewed names.
 pub(crate) fn set_reviewed(change: &mut Change, reviewed: Option<ReviewedNames>) {
+    change_shape(change, |written| written.with_reviewed(reviewed));
+}
+
+/// Changes a part's next rules, if it has any. If they then equal the stored rules, so does their text.
+fn change_shape(change: &mut Change, edit: impl FnOnce(ShapeSpec) -> ShapeSpec) {
     let written = stored_shape(&change.after);
     if written.is_empty() {
         return;
     }
 
-    let spec = written.clone().with_reviewed(reviewed);
+    let spec = edit(written.clone());
     if let Some(before) = change.before.as_ref().filter(|before| stored_shape(before) == spec) {
         change.after.insert(SETTING.to_owned(), setting(before, SETTING).to_owned());
     } else if spec != written {
@@ -34,8 +39,8 @@ pub(crate) fn set_reviewed(change: &mut Change, reviewed: Option<ReviewedNames>)
 /// Keeps a part's reviewed names, which no file has.
 pub(crate) fn keep_reviewed(change: &mut Change) {
     let stored = change.before.as_ref().map(stored_shape).unwrap_or_default();
-    if let Some(reviewed) = stored.reviewed() {
-        set_reviewed(change, Some(reviewed.clone()));
+    if stored.reviewed().is_some() {
+        change_shape(change, |written| written.with_review_of(&stored));
     }
 }
 

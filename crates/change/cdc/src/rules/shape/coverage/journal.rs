@@ -19,7 +19,10 @@ use crate::rules::shape::spec::DestinationShape;
 impl DestinationShape {
     /// Returns true if `new` is hold, and no owner has the field among its reviewed columns.
     pub(crate) fn holds_field(&self, field: &JournalField) -> bool {
+        let is_listed = |table: &String| self.lists_column(table, &field.name);
         self.spec().holds_new()
+            && !self.spec().lacks_reviewed_columns()
+            && !field.tables.iter().any(is_listed)
             && !self.reviewed_lists(field).iter().any(|columns| columns.contains(&field.name))
     }
 

@@ -1,33 +1,31 @@
 //! Decides which tables and columns wait until somebody has reviewed them (rule R16).
 //!
-//! A plan stores the reviewed names with the rules (`review`). Every task and command derives its
-//! decision from them (`unreviewed`), so no restart changes the result. Earlier releases stored no
-//! names. For their rules, the tables and columns that they described count as reviewed.
+//! A plan stores the reviewed tables and columns with the rules (`review`), by their *labels*. A label
+//! is a name that passes to no other table or column (see `lineage::labels`). Every task and command
+//! derives its decision from them (`unreviewed`), so no restart changes the result.
 //!
-//! A table or column is *later* if its name is not among the reviewed ones. The destination's `new`
-//! decides about it:
+//! A table or column is *later* if it has no label that a plan has stored, or that the file *lists*
+//! under `reviewed`. The destination's `new` decides about it:
 //!
-//! - With `hold`, a later table waits, and a later column is NULL, unless a rule covers it.
+//! - With `hold`, a later table waits, and a later column is NULL, unless a rule covers it. That is
+//!   the default for a destination with a mask.
 //! - With `send`, nothing waits.
-//! - Without `new`, a later table waits if it has a column whose name a rule masks or tests in
-//!   another table. A later column of a table with masks is sent with a warning.
+//! - Otherwise, a later table waits if it has a *sensitive* column: one whose name a rule masks or
+//!   tests in another table.
+//!
+//! Earlier releases stored fewer names, or none. What they have sent counts as reviewed.
 //!
 //! An *entry* has the rules for one table name. The entry [`EVERY_TABLE`] has the condition for all
-//! tables without their own. An *ancestry* has the other names of a table or column, so that a
-//! rename neither releases nor holds anything. A column's name is *sensitive* if a rule masks or
-//! tests it in any table.
-//!
-//! A table's *originals* are the tables whose rows it may hold: those from which it inherits, and
-//! those that it is named after, as `orders_new` is after `orders`. An original is `resembled` if
-//! inheritance or the columns confirm the relation. Only then does its review count for the table.
+//! tables without their own. An *ancestry* has the other names and the labels of a table or column.
 
 use std::collections::BTreeSet;
 
-use highwater_connector::{Column, TableDescription};
+use highwater_connector::{Column, TableDescription, name_part};
+use serde_json::Value;
 
 use crate::rules::Lineage;
 use crate::rules::lineage::ancestry::{ColumnAncestry, TableAncestry};
-use crate::rules::names::is_same_name;
+use crate::rules::names::{is_name_of, is_same_name};
 use crate::rules::reviewed::{EVERY_TABLE, NewNames, ReviewedNames, ReviewedTable, ShapeReview};
 use crate::rules::shape::error::{ShapeError, ShapeRule};
 use crate::rules::shape::spec::{DestinationShape, ShapeEntry};
@@ -36,16 +34,14 @@ use crate::schema::is_excluded;
 /// The part of one table version that nobody has reviewed.
 pub(crate) enum Unreviewed {
     /// The table waits, for this reason.
-    Table(TableWait),
-    /// The columns at these indexes wait, and are NULL until then.
-    Held(Vec<usize>),
-    /// The columns at these indexes are sent with a warning. There may be none.
-    Sent(Vec<usize>),
+    Table(ShapeError),
+    /// The columns at these indexes wait, and are NULL until then. There may be none.
+    Columns(Vec<usize>),
 }
 
 /// The reason why a table waits.
-pub(crate) enum TableWait {
-    /// The destination's `new` is hold.
+enum TableWait {
+    /// The destination holds every later table.
     Held,
     /// It has this column, whose name a rule masks or tests in another table.
     Resembles(String),
@@ -76,17 +72,17 @@ impl SensitiveRules {
 }
 
 impl TableWait {
-    fn error(&self, table: &str) -> ShapeError {
-        let release =
-            "add a rule for it, or send it as it is: apply the pipeline's file with consent";
+    /// Describes the wait. `items` are the labels that release the table with all its columns.
+    fn error(&self, table: &str, items: &[String]) -> ShapeError {
         let (cause, remedy) = match self {
-            Self::Held => ("`new` is hold".to_owned(), release),
-            Self::Resembles(column) => {
-                (format!("a rule masks or tests its column {column} in another table"), release)
-            }
+            Self::Held => ("it was added after the rules".to_owned(), release_remedy(items)),
+            Self::Resembles(column) => (
+                format!("a rule masks or tests its column {column} in another table"),
+                release_remedy(items),
+            ),
             Self::Lacks(column) => (
                 format!("it has no column {column}, which the condition for every table tests"),
-                "give it a condition of its own, such as true, or leave it out",
+                "give it a condition of its own, such as true, or leave it out".to_owned(),
             ),
         };
         ShapeError {
@@ -94,121 +90,153 @@ impl TableWait {
             rule: ShapeRule::New,
             column: None,
             what: format!("table {table} waits for a review, because {cause}"),
-            remedy: remedy.to_owned(),
+            remedy,
         }
     }
+}
+
+/// Returns the item of `reviewed` that releases the column at this index.
+pub(crate) fn column_entry(ancestry: &TableAncestry, at: usize) -> String {
+    format!("{}.{}", ancestry.labels.present, name_part(&ancestry.columns[at].labels.present))
+}
+
+/// Returns the remedy with the line of a pipeline file that releases these items.
+pub(crate) fn release_remedy(items: &[String]) -> String {
+    let is_plain = |letter: char| letter.is_alphanumeric() || "_.#".contains(letter);
+    let mut written = Vec::new();
+    for item in items {
+        let is_bare = item.starts_with(char::is_alphabetic) && item.chars().all(is_plain);
+        written.push(if is_bare { item.clone() } else { Value::from(item.as_str()).to_string() });
+    }
+    format!(
+        "mask it or leave it out, or send it with this line of the destination: reviewed: [{}] \
+         (without a file, use highwater pipeline release)",
+        written.join(", ")
+    )
 }
 
 impl DestinationShape {
     /// Returns the reason why none of a version's rows may be sent yet.
     pub fn waiting(&self, lineage: &Lineage, table: &TableDescription) -> Option<ShapeError> {
         match self.unreviewed(lineage, table) {
-            Unreviewed::Table(wait) => Some(wait.error(&table.table)),
-            Unreviewed::Held(_) | Unreviewed::Sent(_) => None,
+            Unreviewed::Table(reason) => Some(reason),
+            Unreviewed::Columns(_) => None,
         }
     }
 
-    /// Returns true if a review would release the table or one of its columns.
-    pub fn awaits_review(&self, lineage: &Lineage, table: &TableDescription) -> bool {
-        match self.unreviewed(lineage, table) {
-            Unreviewed::Table(TableWait::Lacks(_)) | Unreviewed::Sent(_) => false,
-            Unreviewed::Table(_) => true,
-            Unreviewed::Held(columns) => !columns.is_empty(),
-        }
-    }
-
-    /// Returns the names to store when these rules replace the `earlier` ones. `tables` are those
+    /// Returns the labels to store when these rules replace the `earlier` ones. `tables` are those
     /// that the destination selects afterwards.
     ///
-    /// A table or column that has waited continues to wait, unless the new rules cover it or
-    /// `releases_all` is true. A table that is newly selected becomes reviewed.
+    /// A table or column that has waited continues to wait, unless the new rules cover or list it.
+    /// A table that is newly selected becomes reviewed.
     pub fn review(
         &self,
         earlier: &Self,
         lineage: &Lineage,
         tables: &[ReviewedTable],
-        releases_all: bool,
     ) -> ShapeReview {
-        let mut review = ShapeReview::default();
+        // The stored labels stay, because older records can still have a dropped table or column.
+        let mut reviewed = earlier.spec().reviewed().cloned().unwrap_or_default();
+        let mut decisions = Vec::new();
         for ReviewedTable { description: table, was_selected } in tables {
             let before = if *was_selected {
                 earlier.unreviewed(lineage, table)
             } else {
-                Unreviewed::Sent(Vec::new())
+                Unreviewed::Columns(Vec::new())
             };
+            self.add_sent_labels(lineage, table, &before, &mut reviewed);
+            decisions.push((table, before));
+        }
 
-            // Compare the decision under the earlier rules with that under the new ones. `continue`
-            // leaves the whole table unreviewed, so that it still waits.
-            let mut still_unreviewed = Vec::<usize>::new();
-            match (before, self.unreviewed(lineage, table)) {
-                // No consent helps a table for which the condition cannot be evaluated.
-                (Unreviewed::Table(_), Unreviewed::Table(TableWait::Lacks(_))) => continue,
-                (Unreviewed::Table(_), Unreviewed::Table(_)) if !releases_all => continue,
-                // A rule releases a table, but not the columns that were added to it while it waited.
-                (Unreviewed::Table(_), Unreviewed::Held(new)) if !releases_all => {
-                    review.released.push(table.table.clone());
-                    still_unreviewed = new;
+        let later = self.with_reviewed(reviewed.clone());
+        let mut released = Vec::new();
+        for (table, before) in decisions {
+            let after = later.unreviewed(lineage, table);
+            self.add_sent_labels(lineage, table, &after, &mut reviewed);
+
+            let Unreviewed::Columns(waiting) = after else { continue };
+            match before {
+                Unreviewed::Table(_) => released.push(table.table.clone()),
+                Unreviewed::Columns(mut columns) => {
+                    columns.retain(|at| !waiting.contains(at));
+                    let names = columns.iter().map(|at| &table.columns[*at].name);
+                    released.extend(names.map(|name| format!("{}.{name}", table.table)));
                 }
-                (Unreviewed::Table(_), _) => review.released.push(table.table.clone()),
-                // Only the columns that the new rules cover are released.
-                (Unreviewed::Held(old), Unreviewed::Held(new)) if !releases_all => {
-                    still_unreviewed.extend(old.iter().copied().filter(|at| new.contains(at)));
-                    review.release_columns(table, old.iter().filter(|at| !new.contains(at)));
-                }
-                // The rule that released the table is gone. The table stays, and so does the hold on
-                // its columns.
-                (Unreviewed::Held(old), Unreviewed::Table(_))
-                    if !releases_all && self.spec().holds_new() =>
-                {
-                    still_unreviewed = old;
-                }
-                // Either everything is released, or `new` is no longer hold.
-                (Unreviewed::Held(old), _) => review.release_columns(table, old.iter()),
-                // An unrelated change must not end the warning.
-                (Unreviewed::Sent(old), Unreviewed::Sent(new)) => {
-                    still_unreviewed.extend(old.into_iter().filter(|at| new.contains(at)));
-                }
-                (Unreviewed::Sent(_), _) => {}
             }
+        }
+        ShapeReview { reviewed, released }
+    }
 
-            let mut columns = self.columns_to_store(lineage, table);
-            for at in still_unreviewed {
-                columns.remove(&table.columns[at].name);
-            }
+    /// Returns the reviewed names for a source that starts again, and so knows only present names.
+    pub fn reviewed_by_present_names(&self, lineage: &Lineage) -> ReviewedNames {
+        // A table that is not described yet keeps its stored names.
+        let mut reviewed = self.spec().reviewed().cloned().unwrap_or_default();
+        for name in lineage.names() {
+            reviewed.remove(name);
+        }
 
-            // A partition is reviewed with its partitioned table, and so are later ones.
+        for table in lineage.existing() {
+            let Unreviewed::Columns(waiting) = self.unreviewed(lineage, table) else { continue };
             let root = table.identity.parents.last().map_or(&table.table, |root| &root.table);
-            review.reviewed.entry(root.clone()).or_default().extend(columns);
+            let sent = self.columns_to_store(lineage, table, &lineage.ancestry(table), &waiting);
+            let names = sent.iter().map(|at| table.columns[*at].name.clone());
+            reviewed.entry(root.clone()).or_default().extend(names);
         }
-        review
+        reviewed
     }
 
-    /// Returns true if a table or column can wait, or cause a warning, once the reviewed names are
-    /// stored.
+    /// Returns true if a table or column can wait, once the reviewed names are stored.
     pub fn needs_review(&self) -> bool {
-        match self.spec().new_names() {
-            Some(new) => new == NewNames::Hold,
-            None => self.spec().has_masks() || self.spec().has_filters(),
+        let spec = self.spec();
+        spec.holds_new() || spec.new_names().is_none() && spec.has_filters()
+    }
+
+    /// Adds the labels of a table and its columns to `reviewed`, except for its `unreviewed` part.
+    fn add_sent_labels(
+        &self,
+        lineage: &Lineage,
+        table: &TableDescription,
+        unreviewed: &Unreviewed,
+        reviewed: &mut ReviewedNames,
+    ) {
+        let Unreviewed::Columns(waiting) = unreviewed else { return };
+        if table.columns.is_empty() {
+            return;
         }
-    }
 
-    /// Returns the columns whose review matters. The others are omitted, to keep the setting small.
-    fn columns_to_store(&self, lineage: &Lineage, table: &TableDescription) -> BTreeSet<String> {
         let ancestry = lineage.ancestry(table);
-        let needs_all = self.spec().holds_new() || has_masks(&self.entries_of(table, &ancestry));
-        let rules = SensitiveRules::MasksAndConditions;
-        let columns = table.columns.iter().zip(&ancestry.columns).filter(|(column, others)| {
-            // A column that the source excludes must still wait if the exclusion is removed.
-            !is_excluded(&table.identity, column)
-                && (needs_all || self.sensitive_name(lineage, column, others, rules).is_some())
-        });
-        columns.map(|(column, _)| column.name.clone()).collect()
+        let sent = self.columns_to_store(lineage, table, &ancestry, waiting);
+        let labels = sent.iter().map(|at| ancestry.columns[*at].labels.present.clone());
+        reviewed.entry(ancestry.labels.present.clone()).or_default().extend(labels);
     }
 
-    /// Decides whether a table version waits as a whole, and otherwise which of its columns are
-    /// later ones.
+    /// Returns the indexes of the columns that are not `waiting`, and whose review matters. The
+    /// others are omitted, to keep the setting small.
+    fn columns_to_store(
+        &self,
+        lineage: &Lineage,
+        table: &TableDescription,
+        ancestry: &TableAncestry,
+        waiting: &[usize],
+    ) -> Vec<usize> {
+        let needs_all = self.spec().holds_new();
+        let rules = SensitiveRules::MasksAndConditions;
+        let mut indexes = Vec::new();
+        for (at, (column, others)) in table.columns.iter().zip(&ancestry.columns).enumerate() {
+            // A column that the source excludes must still wait if the exclusion is removed.
+            if !waiting.contains(&at)
+                && !is_excluded(&table.identity, column)
+                && (needs_all || self.sensitive_name(lineage, column, others, rules).is_some())
+            {
+                indexes.push(at);
+            }
+        }
+        indexes
+    }
+
+    /// Decides whether a table version waits as a whole, and otherwise which of its columns do.
     pub(crate) fn unreviewed(&self, lineage: &Lineage, table: &TableDescription) -> Unreviewed {
-        let all_reviewed = Unreviewed::Sent(Vec::new());
+        let all_reviewed = Unreviewed::Columns(Vec::new());
         // A description without columns has no rows.
         if !self.needs_review() || table.columns.is_empty() {
             return all_reviewed;
@@ -216,99 +244,44 @@ impl DestinationShape {
         let no_names = ReviewedNames::new();
         let stored = match self.spec().reviewed().or(lineage.described_before_reviews()) {
             Some(stored) => stored,
-            // A hold that no plan has stored must not let everything pass.
-            None if self.spec().holds_new() => &no_names,
+            // A written hold that no plan has stored must not let everything pass.
+            None if self.spec().new_names() == Some(NewNames::Hold) => &no_names,
             None => return all_reviewed,
         };
 
         let ancestry = lineage.ancestry(table);
-        let entries = self.entries_of(table, &ancestry);
-        // The table counts as reviewed under any of its names, and with a table whose rows it
-        // holds. Each list has the reviewed columns under one of those names.
-        let names = ancestry.all_names.iter().chain(&ancestry.originals.resembled);
-        let lists: Vec<_> = names.filter_map(|name| stored.get(name)).collect();
+        let labels = &ancestry.labels.all;
+        let review = TableReview {
+            shape: self,
+            lineage,
+            table,
+            ancestry: &ancestry,
+            entries: self.entries_of(table, &ancestry),
+            stored: labels.iter().filter_map(|label| stored.get(label)).collect(),
+            is_listed: labels.iter().any(|label| self.lists_table(label)),
+        };
 
-        let mut reviewed: BTreeSet<_> = lists.iter().copied().flatten().collect();
-        if lists.is_empty() {
-            if let Some(wait) = self.later_table_wait(lineage, table, &ancestry, &entries) {
-                return Unreviewed::Table(wait);
-            }
-            // A rule has released the table, with the columns of its first description. Those that
-            // were added since then, or that the source then excluded, are later columns.
-            let first = &ancestry.first;
-            let delivered = first.columns.iter().filter(|it| !is_excluded(&first.identity, it));
-            reviewed.extend(delivered.map(|column| &column.name));
-        } else if let Some(name) =
-            self.sensitive_name_in_replacement(lineage, table, &ancestry, &entries, &reviewed)
-        {
-            return Unreviewed::Table(TableWait::Resembles(name));
-        }
+        let later = review.later_columns();
+        let Some(wait) = review.table_wait(&later) else {
+            return if self.spec().holds_new() { Unreviewed::Columns(later) } else { all_reviewed };
+        };
 
-        let later = later_columns(table, &ancestry, &entries, &reviewed);
+        let mut items = vec![ancestry.labels.present.clone()];
         if self.spec().holds_new() {
-            Unreviewed::Held(later)
-        } else if has_masks(&entries) {
-            Unreviewed::Sent(later)
-        } else {
-            all_reviewed
+            items.extend(later.iter().map(|at| column_entry(&ancestry, *at)));
         }
+        Unreviewed::Table(wait.error(&table.table, &items))
     }
 
-    /// Returns the reason why a table that is not among the reviewed ones waits, or `None` if it is
-    /// sent.
-    fn later_table_wait(
-        &self,
-        lineage: &Lineage,
-        table: &TableDescription,
-        ancestry: &TableAncestry,
-        entries: &[&ShapeEntry],
-    ) -> Option<TableWait> {
-        if let Some(column) = entries.iter().find_map(|entry| entry.lacking_column(table)) {
-            return Some(TableWait::Lacks(column.to_owned()));
-        }
-        // An entry that names the table or one of its originals counts as a review.
-        if entries.iter().any(|entry| entry.table != EVERY_TABLE) {
-            return None;
-        }
-
-        // Only the condition for every table can be left. It decides about rows, but hides no
-        // value.
-        let is_filtered = !entries.is_empty();
-        if self.spec().holds_new() && !is_filtered {
-            return Some(TableWait::Held);
-        }
-
-        // A column that the source excludes counts too. Without a hold, nothing else would keep it
-        // back once the exclusion is removed.
-        let rules = SensitiveRules::for_entries(entries);
-        let mut columns = table.columns.iter().zip(&ancestry.columns);
-        columns
-            .find_map(|(column, others)| self.sensitive_name(lineage, column, others, rules))
-            .map(TableWait::Resembles)
+    fn lists_table(&self, label: &str) -> bool {
+        self.spec().released().any(|item| is_name_of(item, label))
     }
 
-    /// Returns the sensitive name of a later column, if the table has taken the name of another,
-    /// reviewed table. The name alone must not release such a column.
-    fn sensitive_name_in_replacement(
-        &self,
-        lineage: &Lineage,
-        table: &TableDescription,
-        ancestry: &TableAncestry,
-        entries: &[&ShapeEntry],
-        reviewed: &BTreeSet<&String>,
-    ) -> Option<String> {
-        // A hold already keeps back each unreviewed column.
-        if !ancestry.is_replacement
-            || self.spec().holds_new()
-            || entries.iter().any(|entry| entry.table != EVERY_TABLE)
-        {
-            return None;
-        }
-
-        let rules = SensitiveRules::for_entries(entries);
-        later_columns(table, ancestry, entries, reviewed).into_iter().find_map(|at| {
-            self.sensitive_name(lineage, &table.columns[at], &ancestry.columns[at], rules)
-        })
+    /// Returns true if the file lists a column, given the labels of its table and of itself.
+    pub(super) fn lists_column(&self, table: &str, column: &str) -> bool {
+        // An item without a dot names a table.
+        let mut items = self.spec().released().filter(|item| item.contains('.'));
+        items.any(|item| is_name_of(item, &format!("{table}.{}", name_part(column))))
     }
 
     /// Returns a present or former name of the column that one of `rules` has in any table.
@@ -341,45 +314,122 @@ impl DestinationShape {
     }
 }
 
-impl ShapeReview {
-    fn release_columns<'a>(
-        &mut self,
-        table: &TableDescription,
-        indexes: impl Iterator<Item = &'a usize>,
-    ) {
-        let names = indexes.map(|at| &table.columns[*at].name);
-        self.released.extend(names.map(|name| format!("{}.{name}", table.table)));
-    }
+/// The facts that decide about one table version.
+struct TableReview<'a> {
+    shape: &'a DestinationShape,
+    lineage: &'a Lineage,
+    table: &'a TableDescription,
+    ancestry: &'a TableAncestry,
+    entries: Vec<&'a ShapeEntry>,
+    /// The stored columns under each of the table's labels. Empty if the table is a later one.
+    stored: Vec<&'a BTreeSet<String>>,
+    /// Whether the file lists the table.
+    is_listed: bool,
 }
 
-fn has_masks(entries: &[&ShapeEntry]) -> bool {
-    entries.iter().any(|entry| !entry.spec.mask.is_empty())
-}
-
-/// Returns the indexes of the columns that are neither reviewed nor covered by a rule, under any of
-/// their names. A column that the source describes but excludes has no values to review.
-fn later_columns(
-    table: &TableDescription,
-    ancestry: &TableAncestry,
-    entries: &[&ShapeEntry],
-    reviewed: &BTreeSet<&String>,
-) -> Vec<usize> {
-    // A list of columns already leaves out all others.
-    if entries.iter().any(|entry| entry.spec.columns.is_some()) {
-        return Vec::new();
-    }
-
-    let mut later = Vec::new();
-    for (at, (column, others)) in table.columns.iter().zip(&ancestry.columns).enumerate() {
-        // `others.later` has the column's names in newer versions. A plan stores the newest name,
-        // which must also release the rows from before a rename.
-        let mut names = others.former.iter().chain(&others.later).chain([&column.name]);
-        // Without a list of columns, only a mask hides one. A condition does not.
-        let is_covered = names
-            .any(|name| reviewed.contains(name) || entries.iter().any(|it| it.spec.hides(name)));
-        if !is_covered && !is_excluded(&table.identity, column) {
-            later.push(at);
+impl TableReview<'_> {
+    /// Returns the reason why the table waits, given its `later` columns.
+    fn table_wait(&self, later: &[usize]) -> Option<TableWait> {
+        let spec = self.shape.spec();
+        let is_later = self.stored.is_empty();
+        let lacking = self.entries.iter().find_map(|entry| entry.lacking_column(self.table));
+        if is_later && let Some(column) = lacking {
+            return Some(TableWait::Lacks(column.to_owned()));
         }
+        if self.is_listed || self.entries.iter().any(|entry| self.is_reviewed_by(entry)) {
+            return None;
+        }
+
+        // A rebuild has its model's review, which must not release a sensitive column that is new. A
+        // hold keeps back each later column anyway.
+        if !is_later {
+            let is_unchecked = self.ancestry.is_replacement && !spec.holds_new();
+            return self.resemblance(later.iter().copied()).filter(|_| is_unchecked);
+        }
+
+        // The condition for every table decides about rows, but hides no value.
+        let is_filtered = self.entries.iter().any(|entry| entry.table == EVERY_TABLE);
+        let precedes_hold = spec.lacks_reviewed_columns() && self.ancestry.labels.is_early;
+        if spec.holds_new() && !is_filtered && !precedes_hold {
+            return Some(TableWait::Held);
+        }
+
+        // A column that the source excludes counts too. Without a hold, nothing else would keep it
+        // back once the exclusion is removed.
+        self.resemblance(0..self.table.columns.len())
     }
-    later
+
+    /// Returns true if an entry counts as a review of the table. Under a hold, one that covers it only
+    /// because it has taken another table's name, or that of a relative, does not.
+    fn is_reviewed_by(&self, entry: &ShapeEntry) -> bool {
+        if entry.table == EVERY_TABLE {
+            return false;
+        }
+
+        let is_own = self.ancestry.labels.all.iter().any(|label| entry.matches_table(label));
+        let is_of_original = !entry.names(self.ancestry) && !self.ancestry.is_renamed;
+        is_own || is_of_original || !self.shape.spec().holds_new()
+    }
+
+    /// Returns the wait for the first of these columns that has a sensitive name.
+    fn resemblance(&self, mut indexes: impl Iterator<Item = usize>) -> Option<TableWait> {
+        let rules = SensitiveRules::for_entries(&self.entries);
+        let name = indexes.find_map(|at| {
+            let others = &self.ancestry.columns[at];
+            self.shape.sensitive_name(self.lineage, &self.table.columns[at], others, rules)
+        });
+        name.map(TableWait::Resembles)
+    }
+
+    /// Returns the indexes of the columns that wait once the table is sent. A column that the source
+    /// describes but excludes has no values to review.
+    fn later_columns(&self) -> Vec<usize> {
+        let mut later = Vec::new();
+        let columns = self.table.columns.iter().zip(&self.ancestry.columns);
+        for (at, (column, others)) in columns.enumerate() {
+            if !self.is_reviewed(others)
+                && !self.is_masked(column, others)
+                && !is_excluded(&self.table.identity, column)
+            {
+                later.push(at);
+            }
+        }
+        later
+    }
+
+    fn is_reviewed(&self, column: &ColumnAncestry) -> bool {
+        let labels = &column.labels;
+        let is_stored = |label: &String| self.stored.iter().any(|columns| columns.contains(label));
+        if labels.all.iter().any(|label| is_stored(label) || self.is_written(label)) {
+            return true;
+        }
+
+        // A table is released with its first columns, and not with those added while it waited.
+        if labels.is_first && (self.stored.is_empty() || self.is_listed) {
+            return true;
+        }
+
+        // An earlier release sent every column that it described, and stored them only for a table
+        // with masks.
+        let spec = self.shape.spec();
+        let has_masks = self.entries.iter().any(|entry| !entry.spec.mask.is_empty());
+        spec.holds_new()
+            && spec.lacks_reviewed_columns()
+            && (labels.is_early || labels.is_first && !has_masks)
+    }
+
+    /// Returns true if the file has a column's label in `reviewed`, or in the table's `columns`.
+    fn is_written(&self, label: &str) -> bool {
+        let mut selected = self.entries.iter().flat_map(|it| it.spec.columns.iter().flatten());
+        selected.any(|name| is_same_name(name, label))
+            || self.ancestry.labels.all.iter().any(|table| self.shape.lists_column(table, label))
+    }
+
+    fn is_masked(&self, column: &Column, others: &ColumnAncestry) -> bool {
+        let mut masks = self.entries.iter().flat_map(|entry| entry.spec.mask.keys());
+        masks.any(|mask| {
+            let mut names = others.former.iter().chain(&others.later).chain([&column.name]);
+            names.any(|name| is_same_name(name, mask))
+        })
+    }
 }

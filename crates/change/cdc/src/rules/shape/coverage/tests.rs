@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use highwater_connector::{Column, Dialect, HiddenColumn, TableDescription};
+use highwater_connector::{Column, Dialect, HiddenColumn, Parent, TableDescription};
 use serde_json::{Value, json};
 
 use crate::decode::JournalField;
@@ -13,7 +13,7 @@ use crate::rules::{Lineage, Masks, Rules};
 use crate::schema::described_types::DescribedTypes;
 
 /// Describes a version of the table `id` in the schema `s`. A column is `NAME` or `ID:NAME`, and the first is the key.
-fn table(id: &str, name: &str, version: u32, columns: &str) -> TableDescription {
+pub(super) fn table(id: &str, name: &str, version: u32, columns: &str) -> TableDescription {
     let mut table = TableDescription { table: format!("s.{name}"), version, ..Default::default() };
     table.identity.id = Some(id.into());
     table.identity.revision = version;
@@ -28,7 +28,7 @@ fn table(id: &str, name: &str, version: u32, columns: &str) -> TableDescription 
             ..Column::default()
         });
     }
-    DescribedTypes::new(Dialect::Postgres).reviewable().store_in(&mut table);
+    DescribedTypes::new(Dialect::Postgres).reviewable().labelled().store_in(&mut table);
     table
 }
 
@@ -45,7 +45,32 @@ fn rules(general: &Value) -> DestinationShape {
 
 fn reviewed(new: Option<&str>, condition: Option<&str>) -> DestinationShape {
     let names = json!({ "s.users": ["id", "email", "region"] });
-    rules(&json!({ "new": new, "where": condition, "reviewed": names }))
+    rules(&json!({ "new": new, "where": condition, "reviewed": names, "labelled": true }))
+}
+
+/// Returns rules that test two columns of `users`, and have no mask that would cause a hold.
+fn filtered(general: &Value) -> DestinationShape {
+    let users = json!({ "where": "region = 'eu' and email is not null" });
+    let spec = ShapeSpec::parse(&json!({ "users": users, "*": general }).to_string()).unwrap();
+    DestinationShape::new(spec, None).unwrap()
+}
+
+fn only_filtered() -> DestinationShape {
+    filtered(&json!({ "reviewed": { "s.users": ["email", "region"] } }))
+}
+
+/// Returns the same rules, whose file lists these items as `reviewed`.
+pub(super) fn listing(shape: &DestinationShape, items: &[&str]) -> DestinationShape {
+    let mut spec = shape.spec().clone();
+    spec.0.entry("*".to_owned()).or_default().released.extend(items.iter().map(|it| (*it).into()));
+    DestinationShape::new(spec, None).unwrap()
+}
+
+/// Describes a table as the last release without labels did.
+fn early(mut table: TableDescription) -> TableDescription {
+    table.notes = None;
+    DescribedTypes::new(Dialect::Postgres).reviewable().store_in(&mut table);
+    table
 }
 
 fn lineage(versions: &[TableDescription]) -> Lineage {
@@ -56,7 +81,7 @@ fn lineage(versions: &[TableDescription]) -> Lineage {
     lineage
 }
 
-/// Describes the last version as the destination gets it. `*` marks a masked column, and `?` one with a warning.
+/// Describes the last version as the destination gets it. `*` marks a column that is masked or waits.
 fn sent(shape: &DestinationShape, versions: &[TableDescription]) -> String {
     let bound = match shape.bind(&lineage(versions), versions.last().unwrap(), &[]) {
         Ok(Some(bound)) => bound,
@@ -68,12 +93,7 @@ fn sent(shape: &DestinationShape, versions: &[TableDescription]) -> String {
     let mut parts = Vec::new();
     for column in bound.columns() {
         let Some(name) = &column.target else { continue };
-        let is_unreviewed = bound.unreviewed_columns().keys().any(|it| it.ends_with(name));
-        parts.push(match (&column.mask, is_unreviewed) {
-            (Some(_), _) => format!("{name}*"),
-            (None, true) => format!("{name}?"),
-            (None, false) => name.clone(),
-        });
+        parts.push(if column.mask.is_some() { format!("{name}*") } else { name.clone() });
     }
     parts.extend(bound.tested_columns().iter().map(|name| format!("({name})")));
     parts.join(" ")
@@ -143,10 +163,7 @@ fn a_swap_keeps_the_fingerprint() {
 fn a_later_table_waits_by_its_columns_and_the_policy() {
     let tenant = Some("tenant = 'a'");
     for (new, condition, columns, expected) in [
-        (None, None, "id body", "whole"),
-        (None, None, "id EMAIL", "waits"),
-        (None, None, "id region", "waits"),
-        (None, None, "region body", "whole"),
+        (None, None, "id body", "waits"),
         (Some("send"), None, "id email", "whole"),
         (Some("hold"), None, "id body", "waits"),
         (Some("hold"), tenant, "id tenant region", "id tenant region (tenant)"),
@@ -161,10 +178,23 @@ fn a_later_table_waits_by_its_columns_and_the_policy() {
 }
 
 #[test]
+fn without_a_mask_a_later_table_waits_only_for_a_tested_column() {
+    for (columns, expected) in [
+        ("id body", "whole"),
+        ("id EMAIL", "waits"),
+        ("id region", "waits"),
+        ("region body", "whole"),
+    ] {
+        let versions = [users(), table("2", "notes", 1, columns)];
+        assert_eq!(sent(&only_filtered(), &versions), expected, "{columns}");
+    }
+}
+
+#[test]
 fn a_renamed_column_does_not_release_its_table() {
     let versions =
         [users(), table("2", "leads", 1, "id email"), table("2", "leads", 2, "id email:contact")];
-    assert_eq!(sent(&reviewed(None, None), &versions), "waits");
+    assert_eq!(sent(&only_filtered(), &versions), "waits");
 }
 
 #[test]
@@ -172,33 +202,30 @@ fn a_later_table_waits_for_the_new_name_of_a_ruled_column() {
     let renamed = table("1", "users", 2, "id email:mail region:zone");
     for (columns, expected) in [("id mail", "waits"), ("id zone", "waits"), ("id body", "whole")] {
         let versions = [users(), renamed.clone(), table("2", "leads", 1, columns)];
-        assert_eq!(sent(&reviewed(None, None), &versions), expected, "{columns}");
+        assert_eq!(sent(&only_filtered(), &versions), expected, "{columns}");
     }
 }
 
 #[test]
 fn a_table_that_is_created_again_with_a_ruled_column_waits_until_its_review() {
-    let shape = rules(&json!({ "reviewed": { "s.notes": [] } }));
+    let shape = filtered(&json!({ "reviewed": { "s.notes": [] } }));
     for (id, columns, expected) in [
         ("3", "id email", "waits"),
         ("3", "id region", "waits"),
         ("3", "id title", "whole"),
         ("2", "id body email", "whole"),
     ] {
-        let newest = table(id, "notes", 2, columns);
-        let versions = [users(), table("2", "notes", 1, "id body"), newest.clone()];
+        let versions = [users(), table("2", "notes", 1, "id body"), table(id, "notes", 2, columns)];
         assert_eq!(sent(&shape, &versions), expected, "{id} {columns}");
 
-        let tables = [ReviewedTable { description: newest, was_selected: true }];
-        let review = shape.review(&shape, &lineage(&versions), &tables, true);
-        let released = rules(&json!({ "reviewed": review.reviewed }));
+        let released = listing(&shape, &["notes#2"]);
         assert_eq!(sent(&released, &versions), "whole", "{id} {columns}");
     }
 }
 
 #[test]
 fn a_table_that_is_created_again_waits_when_it_gains_a_ruled_column() {
-    let shape = rules(&json!({ "reviewed": { "s.notes": [] } }));
+    let shape = filtered(&json!({ "reviewed": { "s.notes": [] } }));
     for (columns, expected) in [("id body email", "waits"), ("id body title", "whole")] {
         let versions = [
             users(),
@@ -239,7 +266,7 @@ fn journal_entries_wait_with_their_table() {
         ("notes,s.users", false, false),
     ] {
         let parsed = JournalField::parse(field).unwrap();
-        assert_eq!(reviewed(None, None).waits_with_table(&lineage, &parsed), waits, "{field}");
+        assert_eq!(only_filtered().waits_with_table(&lineage, &parsed), waits, "{field}");
         let hold = reviewed(Some("hold"), None);
         assert_eq!(hold.holds_for_good(&lineage, &parsed), is_held_for_good, "{field}");
     }
@@ -262,9 +289,9 @@ fn a_hold_without_reviewed_names_sends_only_the_tables_with_rules() {
 }
 
 #[test]
-fn a_later_column_waits_or_warns_but_a_renamed_one_does_not() {
+fn a_later_column_waits_but_a_renamed_one_does_not() {
     let versions = [users(), table("1", "users", 2, "id:key email region phone")];
-    for (new, expected) in [(None, "phone?"), (Some("hold"), "phone*"), (Some("send"), "phone")] {
+    for (new, expected) in [(None, "phone*"), (Some("hold"), "phone*"), (Some("send"), "phone")] {
         let expected = format!("key email* region {expected} (region)");
         assert_eq!(sent(&reviewed(new, None), &versions), expected);
     }
@@ -280,13 +307,77 @@ fn rules_of_an_earlier_release_continue_with_the_tables_that_it_described() {
     let earlier = TableDescription { notes: None, ..table("2", "leads", 1, "id email") };
     let later = table("3", "contacts", 1, "id email");
 
-    assert_eq!(sent(&shape, &[earlier.clone(), table("2", "leads", 2, "id email x")]), "whole");
+    let wider = table("2", "leads", 2, "id email x");
+    assert_eq!(sent(&shape, &[earlier.clone(), early(wider.clone())]), "whole");
+    assert_eq!(sent(&shape, &[earlier.clone(), wider]), "id email x*");
     assert_eq!(sent(&shape, &[earlier, later.clone()]), "waits");
     assert_eq!(sent(&shape, &[users(), later]), "whole");
 }
 
 #[test]
-fn a_review_releases_only_on_request_and_keeps_the_digest() {
+fn a_stored_mask_holds_only_what_its_release_has_not_sent() {
+    let shape =
+        rules(&json!({ "reviewed": { "s.users": ["id", "email", "region"], "s.tags": [] } }));
+    let wider = early(table("1", "users", 2, "id email region phone"));
+    for (later, expected) in [
+        (vec![wider.clone()], "id email* region phone (region)"),
+        (
+            vec![wider, table("1", "users", 3, "id email region phone x")],
+            "id email* region phone x* (region)",
+        ),
+        (vec![table("2", "tags", 1, "id name")], "whole"),
+        (vec![table("2", "tags", 1, "id name"), table("2", "tags", 2, "id name x")], "id name x*"),
+        (vec![early(table("3", "notes", 1, "id body"))], "whole"),
+        (vec![early(table("3", "leads", 1, "id email"))], "waits"),
+        (vec![table("3", "notes", 1, "id body")], "waits"),
+    ] {
+        let versions = [vec![early(users())], later].concat();
+        assert_eq!(sent(&shape, &versions), expected);
+
+        let description = versions.last().unwrap().clone();
+        let tables = [ReviewedTable { description, was_selected: true }];
+        let review = shape.review(&shape, &lineage(&versions), &tables);
+        assert_eq!(sent(&shape.with_reviewed(review.reviewed), &versions), expected);
+    }
+}
+
+#[test]
+fn removing_a_stored_hold_beside_a_mask_releases_nothing() {
+    let names = json!({ "s.users": ["id", "email", "region"] });
+    let earlier = rules(&json!({ "new": "hold", "reviewed": names }));
+    let description = early(table("1", "users", 1, "id email region phone"));
+    let known = lineage(std::slice::from_ref(&description));
+
+    let tables = [ReviewedTable { description, was_selected: true }];
+    let review = rules(&json!({ "reviewed": names })).review(&earlier, &known, &tables);
+    assert_eq!(review.released, [""; 0]);
+    assert_eq!(Some(&review.reviewed), earlier.spec().reviewed());
+}
+
+#[test]
+fn a_partition_and_a_rebuild_have_the_review_of_their_model() {
+    let partition = |id: &str, columns: &str| {
+        let mut partition = table(id, &format!("visits_{id}"), 1, columns);
+        let root = Parent { id: Some("9".into()), table: "s.visits".into(), ..Parent::default() };
+        partition.identity.parents.push(root);
+        partition
+    };
+    let names = json!({ "s.visits": ["id", "page"], "s.notes": ["id", "body"] });
+    let shape = rules(&json!({ "reviewed": names, "labelled": true }));
+    let notes = table("4", "notes", 1, "id body");
+
+    for (versions, expected) in [
+        ([partition("2", "id page"), partition("3", "a:id b:page")], "whole"),
+        ([notes.clone(), table("5", "notes_new", 1, "a:id b:body c:x")], "id body x*"),
+        ([notes.clone(), table("5", "notes", 2, "a:id b:body")], "whole"),
+        ([notes, table("5", "notes", 2, "a:id b:token")], "waits"),
+    ] {
+        assert_eq!(sent(&shape, &versions), expected);
+    }
+}
+
+#[test]
+fn a_review_releases_only_what_the_file_lists_and_keeps_the_digest() {
     let versions = [
         users(),
         table("1", "users", 2, "id email region phone"),
@@ -298,11 +389,13 @@ fn a_review_releases_only_on_request_and_keeps_the_digest() {
         .collect();
     let shape = reviewed(Some("hold"), None);
 
-    let kept = shape.review(&shape, &lineage(&versions), &tables, false);
+    let kept = shape.review(&shape, &lineage(&versions), &tables);
     assert_eq!(kept.released, [""; 0]);
     assert_eq!(Some(&kept.reviewed), shape.spec().reviewed());
 
-    let review = shape.review(&shape, &lineage(&versions), &tables, true);
+    let listed = listing(&shape, &["USERS.phone", "notes"]);
+    assert_eq!(listed.digest(), shape.digest());
+    let review = listed.review(&shape, &lineage(&versions), &tables);
     assert_eq!(review.released, ["s.users.phone", "s.notes"]);
 
     let spec = shape.spec().clone().with_reviewed(Some(review.reviewed));
@@ -332,7 +425,7 @@ fn users_with_hidden_secret(is_excluded: bool) -> TableDescription {
 #[test]
 fn a_later_table_waits_for_a_sensitive_column_that_the_source_excludes() {
     let leads = hide_last(table("2", "leads", 1, "id email"), true);
-    assert_eq!(sent(&reviewed(None, None), &[users(), leads]), "waits");
+    assert_eq!(sent(&only_filtered(), &[users(), leads]), "waits");
 }
 
 #[test]
@@ -360,7 +453,7 @@ fn an_earlier_release_has_not_reviewed_a_column_that_the_source_excluded() {
 fn a_column_that_the_source_excludes_needs_no_review() {
     for (new, is_excluded, expected) in [
         (None, true, "id email* region secret (region)"),
-        (None, false, "id email* region secret? (region)"),
+        (None, false, "id email* region secret* (region)"),
         (Some("hold"), true, "id email* region secret (region)"),
         (Some("hold"), false, "id email* region secret* (region)"),
     ] {
@@ -376,11 +469,9 @@ fn a_column_waits_when_the_source_stops_excluding_it() {
     let tables = [ReviewedTable { description: versions[0].clone(), was_selected: true }];
     let shape = reviewed(Some("hold"), None);
 
-    for releases_all in [false, true] {
-        let review = shape.review(&shape, &lineage(&versions[..1]), &tables, releases_all);
-        let stored = rules(&json!({ "new": "hold", "reviewed": review.reviewed }));
-        assert_eq!(sent(&stored, &versions), "id email* region secret* (region)", "{releases_all}");
-    }
+    let review = shape.review(&shape, &lineage(&versions[..1]), &tables);
+    let stored = shape.with_reviewed(review.reviewed);
+    assert_eq!(sent(&stored, &versions), "id email* region secret* (region)");
 }
 
 #[test]
@@ -389,19 +480,16 @@ fn a_later_column_still_waits_when_its_table_gets_or_loses_a_rule() {
     let versions = [users(), table("2", "notes", 1, "id tenant"), newest.clone()];
     let tables = [ReviewedTable { description: newest, was_selected: true }];
     let plain = reviewed(Some("hold"), None);
-    let filtered = reviewed(Some("hold"), Some("tenant = 'a'"));
+    let general = reviewed(Some("hold"), Some("tenant = 'a'"));
 
     for (earlier, shape, released, expected) in [
-        (&plain, &filtered, "s.notes", "id tenant body* (tenant)"),
-        (&filtered, &plain, "", "id tenant body*"),
+        (&plain, &general, "s.notes", "id tenant body* (tenant)"),
+        (&general, &plain, "", "id tenant body*"),
     ] {
-        let review = shape.review(earlier, &lineage(&versions), &tables, false);
+        let review = shape.review(earlier, &lineage(&versions), &tables);
         assert_eq!(review.released.join(" "), released);
         let spec = shape.spec().clone().with_reviewed(Some(review.reviewed));
         assert_eq!(sent(&DestinationShape::new(spec, None).unwrap(), &versions), expected);
-
-        let review = shape.review(earlier, &lineage(&versions), &tables, true);
-        assert!(review.reviewed["s.notes"].contains("body"));
     }
 }
 
@@ -410,12 +498,10 @@ fn a_column_that_a_webhook_or_stream_leaves_out_causes_no_warning() {
     let lineage = lineage(&[users(), table("1", "users", 2, "id email region phone")]);
     let all = Rules::default();
     let held = reviewed(Some("hold"), None);
-    let unreviewed = reviewed(None, None);
 
     for (column, expected) in [("region", 1), ("phone", 0)] {
         let masks = Masks::from_json(&json!([{ "column": column, "remove": true }])).unwrap();
         assert_eq!(held.warnings(&lineage, &all, &masks).len(), expected);
-        assert_eq!(unreviewed.unreviewed_columns(&lineage, &all, &masks).len(), expected);
     }
 }
 
