@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use highwater_connector::{Dialect, HiddenColumn, TableDescription, TableIdentity, name_parts};
 
-use super::{ColumnRules, SourceTable};
+use super::{ColumnName, ColumnRules, SourceTable};
 use crate::filter::WorkTable;
 use crate::schema::{SchemaHistory, exposed_columns};
 
@@ -102,46 +102,62 @@ impl ColumnRules {
         originals
     }
 
-    /// Warns about columns that `table` delivers although they are excluded or masked in a table
-    /// that it seems to be a copy of.
+    /// Returns the *namesakes* of a table's columns, each with that column's index. A namesake is a
+    /// hidden column of another table, whose values this column may hold because it has the same name.
     ///
-    /// For example, `orders_v2` seems to be a copy of `orders` if it has all the columns of
-    /// `orders`.
-    pub(super) fn lookalike_warnings(
+    /// That applies to a column that the table's `earlier` description lacks, and to every column of
+    /// a table such as `orders_v2` that has all the columns of `orders`.
+    pub(super) fn namesakes(
         &self,
         history: &SchemaHistory,
         table: &SourceTable<'_>,
-        hidden: &[HiddenColumn],
-    ) -> Vec<String> {
-        let has_column =
-            |name: &str| table.columns.iter().any(|own| own.name.eq_ignore_ascii_case(name));
-        let is_delivered = |name: &str| {
-            has_column(name) && hidden.iter().all(|own| !own.name.eq_ignore_ascii_case(name))
-        };
-        let is_secret = |column: &&HiddenColumn| {
-            column.matched.iter().any(|name| self.is_secret(&name.to_string()))
-        };
+        earlier: Option<&TableDescription>,
+    ) -> Vec<(usize, HiddenColumn)> {
+        let index_of =
+            |name: &str| table.columns.iter().position(|own| own.name.eq_ignore_ascii_case(name));
+        // A destination decides about all versions again, and cannot tell which follow its exclusion.
+        let earlier = earlier.filter(|_| !self.is_for_destination);
 
-        let mut warnings = Vec::new();
+        let mut namesakes = Vec::new();
         for other in history.hiding().filter(|other| other.identity.id != table.identity.id) {
-            if !other.columns.iter().all(|column| has_column(&column.name))
-                || !extends_name(table.table, &other.table)
-            {
-                continue;
-            }
+            let hidden = other.identity.hidden.iter().filter(|it| it.position.is_some());
+            let delivered = other.columns.iter().map(|column| &column.name);
+            let mut names = delivered.chain(hidden.clone().map(|column| &column.name));
+            let is_copy = extends_name(table.table, &other.table)
+                && names.all(|name| index_of(name).is_some());
 
-            let secrets = other.identity.hidden.iter().filter(is_secret);
-            warnings.extend(secrets.filter(|column| is_delivered(&column.name)).map(|column| {
-                let name = format!("{}.{}", table.table, column.name);
-                format!(
-                    "column {name} is delivered, although its table resembles {}, where that column is \
-                     hidden; if the table is a copy, add {name} to the exclusion or mask",
-                    other.table
-                )
-            }));
+            for HiddenColumn { name, matched, .. } in hidden {
+                if let Some(at) = index_of(name)
+                    && (is_copy || earlier.is_some_and(|it| lacks(it, &table.columns[at])))
+                    && matched.iter().any(|name| self.is_secret(&name.to_string()))
+                {
+                    let (name, matched) = (name.clone(), matched.clone());
+                    namesakes.push((at, HiddenColumn { name, matched, ..HiddenColumn::default() }));
+                }
+            }
         }
-        warnings
+
+        // The history has no order, and a description must not depend on one.
+        namesakes.sort_by(|(_, one), (_, other)| one.matched.cmp(&other.matched));
+        namesakes
     }
+}
+
+/// Returns true for a suspicion that [`ColumnRules::namesakes`] has found. That of a vanished column
+/// has a position, and that of a generated column's input has no name.
+pub(super) const fn is_namesake(suspected: &HiddenColumn) -> bool {
+    suspected.position.is_none() && !suspected.name.is_empty()
+}
+
+/// Returns true if a description has no column, delivered or hidden, with this column's id or name.
+fn lacks(table: &TableDescription, column: &ColumnName) -> bool {
+    let hidden = table.identity.hidden.iter().map(|it| (&it.id, &it.name));
+    let mut known = table.columns.iter().map(|it| (&it.id, &it.name)).chain(hidden);
+    // A partition that is published under its root's name is described without columns.
+    !table.columns.is_empty()
+        && !known.any(|(id, name)| {
+            id.is_some() && *id == column.id || name.eq_ignore_ascii_case(&column.name)
+        })
 }
 
 /// A column that is excluded or masked now, but whose values reached consumers before its table was

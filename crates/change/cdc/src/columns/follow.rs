@@ -15,7 +15,7 @@ use highwater_connector::{
     HiddenColumn, QualifiedColumn, TableDescription, TableIdentity, name_parts,
 };
 
-use super::{ColumnRules, copies, dropped};
+use super::{ColumnRules, REVIEWED_COLUMNS, copies, dropped};
 use crate::schema::{At, SchemaHistory};
 
 /// The name and id of a source table's column, before exclusions and masks are applied.
@@ -104,6 +104,10 @@ impl ColumnRules {
             }
         }
 
+        // A rebuilt table is compared with the one that it replaces.
+        let earlier = own.clone().or_else(|| history.named_before(table.table, at));
+        search.withhold_namesakes(&self.namesakes(history, table, earlier.as_deref()));
+
         let mut hidden = search.finish();
         for column in &mut hidden {
             column.listed_as = own.as_ref().and_then(|own| self.listed_name(own, column));
@@ -111,7 +115,6 @@ impl ColumnRules {
 
         let mut warnings: Vec<_> =
             hidden.iter().filter_map(|column| self.warning(table, column)).collect();
-        warnings.extend(self.lookalike_warnings(history, table, &hidden));
 
         let exposed = copies::exposed(history, table, own.as_deref(), &hidden);
         let uncovered = exposed.iter().filter(|exposed| !self.is_restricted(&exposed.name));
@@ -227,6 +230,17 @@ impl ColumnRules {
         };
         let name = format!("{}.{}", table.table, column.name);
         let (former, remedy) = match cause.matched.first() {
+            Some(original) if !column.suspected.is_empty() && copies::is_namesake(cause) => {
+                let list = if self.is_for_destination {
+                    "the destination's `reviewed`".to_owned()
+                } else {
+                    format!("the source's setting {REVIEWED_COLUMNS}")
+                };
+                return Some(format!(
+                    "column {name} {state} {original}; exclude {name} too, or, to deliver its values, \
+                     add {name} to {list}"
+                ));
+            }
             Some(former) => (
                 former,
                 format!(
@@ -488,6 +502,19 @@ impl<'a> HiddenColumnSearch<'a> {
                         ..vanished.clone()
                     });
                 extend_unique(&mut column.suspected, vanished.filter(is_hidden));
+            }
+        }
+    }
+
+    /// Excludes the columns that have `namesakes`, until they are reviewed or get a rule of their own.
+    fn withhold_namesakes(&mut self, namesakes: &[(usize, HiddenColumn)]) {
+        for (position, column) in self.columns.iter_mut().enumerate() {
+            let mut names = self.table.names.iter().map(|table| format!("{table}.{}", column.name));
+            if !column.matched.is_empty() || names.any(|name| self.rules.reviewed.matches(&name)) {
+                column.suspected.retain(|suspected| !copies::is_namesake(suspected));
+            } else if !column.suspected.iter().any(copies::is_namesake) {
+                let own = namesakes.iter().filter(|(at, _)| *at == position);
+                extend_unique(&mut column.suspected, own.map(|(_, namesake)| namesake.clone()));
             }
         }
     }

@@ -352,19 +352,45 @@ fn a_table_that_was_delivered_before_the_rule_keeps_its_columns() {
 }
 
 #[test]
-fn a_table_with_the_columns_of_another_is_reported_before_and_after_it_takes_the_name() {
+fn a_possible_copy_of_an_excluded_column_is_withheld_until_it_is_reviewed() {
+    for (name, before) in [("s.t_20270109", None), ("s.other", Some("1=id 2=a"))] {
+        let mut source = excluding_ssn();
+        if let Some(columns) = before {
+            source.observe(name, seen("COPY", columns));
+        }
+        assert_eq!(source.observe(name, seen("COPY", "1=id 2=a 3=ssn")), "id a", "{name}");
+        assert_eq!(source.observe(name, seen("COPY", "1=id 2=a 3=tax")), "id a", "{name}");
+        let remedy = format!("add {name}.tax to the source's setting {REVIEWED_COLUMNS}");
+        assert!(source.followed().warnings[0].ends_with(&remedy), "{name}");
+
+        let config = Config::default().with(EXCLUDE, "s.t.ssn");
+        let config = config.with(REVIEWED_COLUMNS, format!("{name}.tax").as_str());
+        source.rules = ColumnRules::read(&config).unwrap();
+        assert_eq!(source.observe(name, seen("COPY", "1=id 2=a 3=tax")), "id a tax", "{name}");
+        assert_eq!(source.followed().revealed, ["tax"]);
+    }
+}
+
+#[test]
+fn a_copy_gets_the_mask_of_its_original_when_it_takes_the_name() {
+    let mut source = Source::with("column.mask.with.3.chars", "s.t.ssn");
+    source.observe("s.t", seen("T", "1=id 2=ssn"));
+    assert_eq!(source.observe("s.t_v2", seen("COPY", "1=id 2=ssn")), "id");
+    assert_eq!(source.observe("s.t", seen("COPY", "1=id 2=ssn")), "id ssn*");
+}
+
+#[test]
+fn a_column_that_was_delivered_is_reported_when_its_table_takes_a_hiding_name() {
     let mut source = excluding_ssn();
-    source.observe("s.t_unrelated", seen("OTHER", "1=id 3=ssn"));
-    assert!(source.followed().warnings.is_empty());
-    assert_eq!(source.observe("s.t_v2", seen("COPY", "1=id 2=a 3=ssn")), "id a ssn");
-    assert!(source.followed().warnings[0].contains("column s.t_v2.ssn is delivered"));
+    assert_eq!(source.observe("s.t_unrelated", seen("OTHER", "1=id 3=ssn")), "id ssn");
+    assert_eq!(source.observe("s.v2", seen("COPY", "1=id 2=a 3=ssn")), "id a ssn");
     assert_eq!(source.observe("s.t", seen("COPY", "1=id 2=a 3=ssn")), "id a");
     let (followed, resolved) = source.last.clone().unwrap();
     assert_eq!(resolved.change.unwrap().exposed_columns, ["3"]);
-    assert!(followed.warnings[0].contains("was delivered as s.t_v2.ssn"));
+    assert!(followed.warnings[0].contains("was delivered as s.v2.ssn"));
     source.observe("s.t", seen("COPY", "1=id 2=a 3=ssn 4=b"));
     assert_eq!(source.followed().warnings, followed.warnings);
-    source.configure(EXCLUDE, "s.t.ssn,s.t_v2.ssn");
+    source.configure(EXCLUDE, "s.t.ssn,s.v2.ssn");
     source.observe("s.t", seen("COPY", "1=id 2=a 3=ssn 4=b"));
     assert!(source.followed().warnings.is_empty());
     assert!(source.rules.unmatched(&[]).is_empty());

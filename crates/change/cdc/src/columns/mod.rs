@@ -11,7 +11,7 @@ pub mod type_rules;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use highwater_connector::{Config, HiddenColumn, Problem, patterns};
+use highwater_connector::{Config, HiddenColumn, Problem, name_pattern, patterns};
 
 use crate::filter::{NameFilter, Patterns};
 use crate::schema::ColumnSchema;
@@ -20,6 +20,7 @@ pub use follow::{ColumnName, Followed, SourceTable};
 use type_rules::TypeRules;
 
 const KEY_COLUMNS: &str = "message.key.columns";
+const REVIEWED_COLUMNS: &str = "column.reviewed.list";
 
 /// A connector's settings for excluding, masking and truncating columns, and for choosing key
 /// columns. Patterns match `schema.table.column`, ignoring case.
@@ -30,6 +31,9 @@ pub struct ColumnRules {
     /// truncations, so a column that matches both is masked.
     masks: Vec<(Patterns, Mask)>,
     keys: Vec<Patterns>,
+    /// The columns that are delivered although they may be copies of hidden ones.
+    reviewed: Patterns,
+    is_for_destination: bool,
     /// The rules that change or report the types of columns.
     pub types: TypeRules,
     /// The excluded and masked columns of one table, with their former names. Only the rules that
@@ -86,7 +90,18 @@ impl ColumnRules {
 
         let filter = NameFilter { include, exclude };
         let types = TypeRules::read(config)?;
-        Ok(Self { filter, masks, keys, types, ..Self::default() })
+        let reviewed = list(REVIEWED_COLUMNS)?;
+        Ok(Self { filter, masks, keys, reviewed, types, ..Self::default() })
+    }
+
+    /// Returns the rules for a destination whose file lists these items as `reviewed`.
+    #[must_use]
+    pub fn for_destination<'a>(self, reviewed: impl Iterator<Item = &'a String>) -> Self {
+        // An item without a dot names a table.
+        let columns = reviewed.filter(|item| item.contains('.'));
+        let items: Vec<_> = columns.map(|item| format!(r"(.*\.)?{}", name_pattern(item))).collect();
+        let reviewed = Patterns::new(&items, false).unwrap_or_default();
+        Self { reviewed, is_for_destination: true, ..self }
     }
 
     /// Returns true if `message.key.columns` is set.

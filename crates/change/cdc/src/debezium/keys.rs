@@ -289,6 +289,9 @@ fn column_keys() -> Vec<ConfigKey> {
         /// Columns to leave out, in the same format. Their values never reach the log, an error or a dead
         /// letter, so key columns cannot be excluded.
         "column.exclude.list": List, Some(""), Medium;
+        /// Columns to deliver, in the same format, although they may be copies of an excluded or masked
+        /// column with the same name. Highwater withholds them otherwise. Debezium has no such setting.
+        "column.reviewed.list": List, Some(""), Low;
         /// Text columns whose values, and NULL, become this many asterisks, at most 10000. Key columns cannot
         /// be masked.
         "column.mask.with.<length>.chars": List, Some(""), Medium;

@@ -108,6 +108,7 @@ impl Selection {
             DestinationShape::read(config)?
         };
 
+        let rules = ColumnRules::read(&columns)?.for_destination(shape.spec().released());
         Ok(Self {
             is_shaped: !shape.is_empty(),
             lacks_mask_key: is_concealed && shape.spec().has_hashes(),
@@ -116,7 +117,7 @@ impl Selection {
             published: Arc::default(),
             tables: NameFilter { include: list(INCLUDED_TABLES)?, exclude: list(EXCLUDED_TABLES)? },
             columns: list(EXCLUDED_COLUMNS)?,
-            rules: ColumnRules::read(&columns)?,
+            rules,
             dropped: DroppedExclusions::read(config)?,
         })
     }
