@@ -341,6 +341,17 @@ async fn a_removed_column_is_in_no_row_under_any_name() {
 }
 
 #[tokio::test]
+async fn a_stream_with_masks_has_no_ddl_text() {
+    let mut source = Source::new();
+    source.insert("orders#T", "1:note=a 2:card=secret");
+    source.insert("orders#T", "1:remark=a 2:card=secret");
+    let all = source.serve(json!({"masks": [{"column": "card"}]})).await.backlog("").await;
+
+    let ddl = all.iter().rfind(|record| record["op_type"] == "DDL").unwrap();
+    assert!(ddl["ddl"].is_null() && ddl["schema_change"].is_object(), "{ddl}");
+}
+
+#[tokio::test]
 async fn ddl_has_its_structured_form_and_metadata_has_ids() {
     let mut source = Source::new();
     source.insert("orders#T", "1:note=a");

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 use serde_json::Value;
+use serde_json::value::RawValue;
 
 use crate::decode::ChangeEvent;
 use crate::rules::fields::{Fields, parse_attribute};
@@ -130,6 +131,12 @@ impl Masks {
     pub fn removes(&self, table: Option<&str>, aliases: Option<&Aliases>, column: &str) -> bool {
         self.0.iter().any(|mask| mask.remove && mask.covers(table, aliases, column))
             && aliases.and_then(|aliases| aliases.column(column)).is_some_and(|column| !column.key)
+    }
+
+    /// Returns the JSON of a DDL record's statement. It is null if there are masks, because a
+    /// statement can quote the values of any table.
+    pub fn statement<'a>(&self, change: &ChangeEvent<'a>) -> &'a str {
+        change.envelope.ddl.filter(|_| self.is_empty()).map_or("null", RawValue::get)
     }
 
     /// Returns the JSON of a DDL record's schema change. If there are masks, partition bounds are
