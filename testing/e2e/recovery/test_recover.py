@@ -244,7 +244,14 @@ class Postgres(RecoverTest):
             self.wait("the sink recovers", lambda: self.reasons("shop-sink"))
         self.assertEqual(self.reasons(), [])
 
-    def test_expired_records_of_an_older_pipeline_take_the_printed_command(self):
+    def test_expired_records_of_a_pipeline_without_a_policy_need_no_command(self):
+        self.replicate("--set trail.retention.policy=time")
+        self.server.rest("PATCH", "/connectors/shop/config", {"recovery.policy": None})
+        self.outlast_retention()
+        with self.writes():
+            self.wait("the sink recovers", lambda: self.reasons("shop-sink"))
+
+    def test_expired_records_under_the_manual_policy_take_the_printed_command(self):
         self.replicate("--set trail.retention.policy=time --set recovery.policy=manual")
         self.outlast_retention()
         with self.writes():

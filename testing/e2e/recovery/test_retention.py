@@ -10,11 +10,13 @@ import struct
 import tempfile
 import unittest
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 
 from testing.support.http_sink import Receiver
 from testing.support.postgres_source import Cluster
 from testing.support.server import Server, build
 from testing.support.waiting import wait_until
+from testing.support.websocket import WebSocket
 
 LOG_BYTES = 4 << 20
 # About 1 KiB that cannot be compressed.
@@ -221,13 +223,16 @@ class FullLog(RetentionTest):
         self.wait("the copy is equal", self.is_equal)
 
 
-class Expiry(RetentionTest):
-    def stop_webhook_and_expire(self, flags="", settings=()):
+class WebhookTest(RetentionTest):
+    def start_webhook(self, flags="", settings=()):
         self.replicate(f"--until-caught-up {flags}")
         config = {"connector.class": "HttpSink", "topics": "shop", "http.url": f"{self.receiver.origin}/hook"}
         self.server.rest("PUT", "/connectors/hook/config", config | dict(settings))
         self.insert("a", 1, 1)
         self.wait("the webhook runs", lambda: 1 in self.received())
+
+    def stop_webhook_and_expire(self, flags="", settings=()):
+        self.start_webhook(flags, settings)
         self.highwater("connector stop hook")
         self.highwater("topic set shop segment.ms=100")
         self.insert("a", 2, 2)
@@ -241,15 +246,6 @@ class Expiry(RetentionTest):
     def received(self):
         return [value["after"]["id"] for value in self.values() if value.get("after")]
 
-    def test_unconfirmed_records_outlive_the_retention_time_and_a_restart(self):
-        self.stop_webhook_and_expire()
-        self.server.stop()
-        self.server.start()
-        self.wait("the record is overdue", lambda: (self.metric("sink_retention_left_seconds", '"hook"') or 0) < 0)
-        self.highwater("connector resume hook")
-        self.wait("the row arrives", lambda: 2 in self.received())
-        self.assertNotIn("gap", [value["op"] for value in self.values()])
-
     def assert_loss_is_reported(self):
         self.wait("the metric shows the loss", lambda: self.metric("sink_lost_records", '"hook"'))
         self.assertIn("retention has deleted", self.server.run("highwater status").stdout)
@@ -257,15 +253,82 @@ class Expiry(RetentionTest):
         self.highwater("connector resume hook")
         self.wait("the receiver gets a gap", lambda: any(it.get("code") == "SINK_MOVED" for it in self.values()))
 
+
+class Sparing(WebhookTest):
+    def test_a_paused_webhook_degrades_the_pipeline_and_then_blocks_the_source_without_a_loss(self):
+        self.start_webhook()
+        self.highwater("connector delete shop-sink")
+        self.highwater("pipeline pause shop")
+        self.insert("a", 2, 1500)
+        self.wait("the webhook warns", lambda: "filling the log" in str(self.overview("hook")["warnings"]))
+        self.assertIn("degraded", self.highwater("pipeline list"))
+        self.assertEqual(self.metric("log_full"), 0)
+
+        self.highwater("topic set shop retention.ms=1")
+        self.insert("a", 1501, 6000)
+        self.wait("the source is blocked", lambda: self.overview("shop")["state"] == "blocked")
+        self.highwater("pipeline resume shop")
+        self.wait("the receiver has every row", lambda: len(set(self.received())) == 6000)
+        self.assertNotIn("gap", [value["op"] for value in self.values()])
+
+    def test_a_webhook_is_given_up_past_the_wal_budget_unless_it_is_always_kept(self):
+        self.start_webhook("--set trail.wal.budget.bytes=1", {"keep": "always"})
+        self.highwater("connector delete shop-sink")
+        self.highwater("connector stop hook")
+        self.insert("a", 2, 6000)
+        self.wait("the source is blocked", lambda: self.overview("shop")["state"] == "blocked")
+        # The WAL is measured several times during this wait.
+        blocked_at = self.wait("the webhook is measured", lambda: self.metric("sink_staleness_seconds", '"hook"'))
+        self.wait("the wait has lasted", lambda: self.metric("sink_staleness_seconds", '"hook"') > blocked_at + 15)
+        self.assertFalse(self.metric("sink_lost_records", '"hook"'))
+
+        self.highwater("connector patch hook keep=auto")
+        self.assert_loss_is_reported()
+        self.wait("the last row arrives", lambda: 6000 in self.received())
+
+    def test_a_listed_consumer_keeps_its_position(self):
+        self.replicate()
+        self.highwater("topic set shop segment.bytes=1024")
+        self.server.rest("POST", "/services/v2/stream/app", {"source": {"trail": "shop"}, "consumers": ["billing"]})
+        # A new process spares every trail until it knows the readers.
+        self.server.stop()
+        self.server.start()
+        for row in 1, 2, 3:
+            self.insert("a", row, row)
+            self.replicate()
+        url = f"ws://{self.server.http}/services/v2/stream/app?consumer=billing&begin=now"
+        with closing(WebSocket(url)) as client:
+            self.insert("a", 4242, 4242)
+            self.assertTrue(any("4242" in message for message in client.messages()))
+        self.replicate()
+
+        self.highwater("topic set shop retention.ms=1")
+        self.wait("the earlier records expire", self.trail_start)
+        self.assertIn('"id":4242', self.highwater("topic read shop"))
+
+
+class Expiry(WebhookTest):
+    def lose_a_record(self, settings):
+        self.stop_webhook_and_expire("--set trail.retention.policy=time", settings | {"keep": "retention"})
+
+    def test_unconfirmed_records_outlive_the_retention_time_and_a_restart(self):
+        self.stop_webhook_and_expire("--set trail.retention.policy=time")
+        self.server.stop()
+        self.server.start()
+        self.wait("the record is overdue", lambda: (self.metric("sink_retention_left_seconds", '"hook"') or 0) < 0)
+        self.highwater("connector resume hook")
+        self.wait("the row arrives", lambda: 2 in self.received())
+        self.assertNotIn("gap", [value["op"] for value in self.values()])
+
     def test_the_extension_yields_to_the_source_and_the_loss_is_reported(self):
-        self.stop_webhook_and_expire()
+        self.stop_webhook_and_expire(settings={"keep": "retention"})
         self.highwater("topic set shop retention.ms=1000")
         self.highwater("connector delete shop-sink")
         self.insert("b", 1, 6000)
         self.assert_loss_is_reported()
 
     def assert_loss_lasts_until_the_operator_clears_it(self, settings):
-        self.stop_webhook_and_expire("--set trail.retention.policy=time", settings)
+        self.lose_a_record(settings)
         self.assert_loss_is_reported()
         self.insert("a", 1000, 1000)
         self.wait("a later row arrives", lambda: 1000 in self.received())
@@ -282,7 +345,7 @@ class Expiry(RetentionTest):
         self.assertEqual(self.metric("sink_lost_records", '"hook"'), 0)
 
     def test_the_loss_of_a_copy_outlives_a_crash(self):
-        self.stop_webhook_and_expire("--set trail.retention.policy=time", {"http.mode": "copy"})
+        self.lose_a_record({"http.mode": "copy"})
         self.assert_loss_is_reported()
         self.insert("a", 1000, 1000)
         self.wait("a later row arrives", lambda: 1000 in self.received())
@@ -303,7 +366,7 @@ class Expiry(RetentionTest):
     def test_a_receiver_of_rows_gets_the_gap_at_its_own_path_and_may_refuse_it(self):
         self.receiver.respond = lambda request: 404 if "gap" in request.path else 200
         settings = {"http.url.path": "/{table}/{key}", "http.method": "PUT"}
-        self.stop_webhook_and_expire("--set trail.retention.policy=time", settings)
+        self.lose_a_record(settings)
         self.wait("the metric shows the loss", lambda: self.metric("sink_lost_records", '"hook"'))
         self.highwater("topic set shop retention.ms=-1")
         self.highwater("connector resume hook")
@@ -314,7 +377,7 @@ class Expiry(RetentionTest):
         self.assertEqual(gap.records[0]["value"]["code"], "SINK_MOVED")
 
     def test_a_loss_under_the_time_policy_is_reported(self):
-        self.stop_webhook_and_expire("--set trail.retention.policy=time")
+        self.lose_a_record({})
         self.assert_loss_is_reported()
 
 

@@ -225,6 +225,7 @@ class Postgres(SinkTest):
 
     def test_retention_passed_the_sink(self) -> None:
         self.replicate()
+        self.highwater("connector", "patch", f"{self.name}-source", "recovery.policy=manual")
         self.settle()
         self.stop()
         self.source("DELETE FROM t WHERE id = 1; INSERT INTO t VALUES (50, 'missed')")

@@ -17,8 +17,8 @@ const FEW_INODES: u64 = 8;
 const FREE_TOPIC: &str = "lower a topic's retention with `highwater topic set TOPIC retention.ms=MS` (it frees whole segments, so MS may have to be small), delete \
      a topic with `highwater topic delete TOPIC --yes`";
 
-const LOSS: &str = "A reader loses the deleted records that it has not confirmed, so first resume any sink that \
-     `highwater status` shows as stopped or behind";
+const LOSS: &str = "Retention spares undelivered events, and any other reader loses the deleted records that it has not \
+     confirmed, so first resume or delete any sink that `highwater status` shows as stopped or behind";
 
 /// Checks the log's disk use periodically, and tells the worker whether the log is full.
 pub async fn follow(log: Log, worker: Worker) {

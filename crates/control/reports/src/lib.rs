@@ -36,6 +36,7 @@ use highwater_storage::Log;
 use highwater_streams::Streams;
 use highwater_worker::Worker;
 
+use overview::crowding::CrowdingReaders;
 use trail_retention::TrailRetention;
 
 /// The parts of the embedded log that the overview samples.
@@ -60,11 +61,13 @@ pub fn router(
     bootstrap: &Bootstrap,
     kinds: &Kinds,
 ) -> (Router, PipelineConditions) {
+    let crowding = CrowdingReaders::default();
     if let Some(embedded) = embedded {
-        tokio::spawn(TrailRetention::new(embedded, worker, streams, bootstrap).follow());
+        let retention = TrailRetention::new(embedded, worker, streams, bootstrap);
+        tokio::spawn(retention.follow(crowding.clone()));
     }
     let (routes, conditions) =
-        overview::router(worker.clone(), streams.clone(), embedded, bootstrap);
+        overview::router(worker.clone(), streams.clone(), embedded, bootstrap, crowding);
     let routes = routes
         .merge(activity::router(bootstrap, worker.clone(), kinds.clone()))
         .merge(topics::router(bootstrap, worker.clone()))

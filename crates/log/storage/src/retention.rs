@@ -46,6 +46,16 @@ impl Partition {
         self.extended_from.store(from.unwrap_or(i64::MAX), Ordering::Relaxed);
     }
 
+    /// Exempts the records from offset `from` on from the retention time and size, also in a full log
+    /// (rule R20). `None` ends the exemption. It is not stored, and does not limit DeleteRecords.
+    pub fn spare(&self, from: Option<i64>) {
+        self.spared_from.store(from.unwrap_or(i64::MAX), Ordering::Relaxed);
+    }
+
+    fn spared(&self) -> Option<i64> {
+        Some(self.spared_from.load(Ordering::Relaxed)).filter(|from| *from != i64::MAX)
+    }
+
     /// Returns the first offset that outlives the retention time at present.
     fn extension(&self) -> Option<i64> {
         let from = self.extended_from.load(Ordering::Relaxed);
@@ -100,8 +110,8 @@ impl Partition {
     ) -> bool {
         let positions = self.positions();
         let held = crate::topic::hold::held_from(config, now_ms, self.partition_dir.index);
-        let is_held =
-            held.into_iter().chain(self.extension()).any(|it| it < positions.log_end.offset);
+        let bounds = [held, self.extension(), self.spared()];
+        let is_held = bounds.into_iter().flatten().any(|it| it < positions.log_end.offset);
         if is_held || positions.stable.offset < positions.log_end.offset {
             return false;
         }
@@ -139,7 +149,8 @@ impl Partition {
             RetentionExemption::Unarchived => [None, self.archive_bound(config)],
             RetentionExemption::Nothing => [None; 2],
         };
-        let Some(bound) = bounds.into_iter().flatten().min() else { return expired };
+        let bound = bounds.into_iter().flatten().chain(self.spared()).min();
+        let Some(bound) = bound else { return expired };
         // A segment ends where the next one begins.
         let ends = segments.iter().skip(1).take(expired);
         ends.take_while(|next| next.base_offset <= bound).count()

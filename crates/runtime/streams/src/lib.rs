@@ -58,6 +58,7 @@ mod tests;
 pub use config::{Limits, ModesOf, OldValuesOf, StreamsConfig, WriterOf};
 pub use counters::describe_metrics;
 pub use error::StreamsError;
+pub use registry::consumers::ListedConsumer;
 pub use registry::store::create_state_topic;
 pub use resource::complete_definition;
 pub use retention::Retention;

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use axum::Router;
 use highwater_api::streams::StreamStatus;
-use highwater_api::warnings::Acknowledgement;
 use highwater_cdc::baseline::Baselines;
 use highwater_cdc::rules::shape::DestinationShape;
 use highwater_connector::Finding;
@@ -14,6 +13,7 @@ use tokio::sync::{Mutex, Semaphore};
 use crate::api::rest;
 use crate::config::StreamsConfig;
 use crate::error::StreamsError;
+use crate::registry::consumers::ListedConsumer;
 use crate::registry::lease::Leases;
 use crate::registry::{Registry, store};
 use crate::service::Service;
@@ -147,9 +147,14 @@ impl Streams {
         crate::api::status::cached_statuses(&self.service)
     }
 
-    /// Runs the stream health checks for `highwater doctor`. Reports the `acknowledged` warnings as notes.
-    pub async fn examine(&self, acknowledged: &[Acknowledgement]) -> Vec<Finding> {
-        doctor::examine(&self.service, acknowledged).await
+    /// Returns the consumers whose positions retention must spare. Their estimates advance only with these calls.
+    pub fn listed_consumers(&self) -> Vec<ListedConsumer> {
+        self.service.registry.all().iter().flat_map(|stream| stream.listed_consumers()).collect()
+    }
+
+    /// Runs the stream health checks for `highwater doctor`.
+    pub async fn examine(&self) -> Vec<Finding> {
+        doctor::examine(&self.service).await
     }
 
     /// Closes every connection with code 1001 and returns when they are closed.

@@ -106,5 +106,5 @@ pub use status::FileProblem;
 pub use summary::{ConnectorSummary, ConnectorTopics};
 pub use telemetry::loggers::{LogLevel, Logger, Loggers, ROOT};
 pub use trails::metrics::describe_metrics;
-pub use trails::retention::TrailReaders;
+pub use trails::retention::{Keep, TrailReaders, TrailSink};
 pub use worker::{Worker, WorkerError};

@@ -27,8 +27,10 @@ pub(super) const DESTINATION_KEYS: &[&str] = &[
     "mode",
     "secret",
     "batch",
+    KEEP,
     "stream",
     "new",
+    "reviewed",
     "where",
     "mask",
     "mask_key",
@@ -43,6 +45,10 @@ pub(super) const DESTINATION_KEYS: &[&str] = &[
     "outbox",
     "message_key",
 ];
+
+/// The member that stands for a sink's setting, or a stream's attribute, of the same name.
+pub(super) const KEEP: &str = "keep";
+pub(super) const KEEP_CHOICES: &[&str] = &["auto", "always", "retention"];
 
 /// Words that people write for a key.
 const SYNONYMS: &[(&str, &str)] = &[
@@ -158,7 +164,7 @@ fn unknown_key(key: &str, line: usize, subject: &str, known: &[&str]) -> Mistake
         synonym.map(|(_, known_key)| *known_key).or_else(|| nearest(key, known.iter().copied()));
     let suggestion = match intended {
         _ if known == SOURCE_KEYS
-            && ["where", "mask", "mask_key", "rename", "new"].contains(&key) =>
+            && ["where", "mask", "mask_key", "rename", "new", "reviewed"].contains(&key) =>
         {
             format!("move {key} below a destination")
         }
@@ -273,6 +279,7 @@ fn destination((key, node): (String, YamlNode)) -> Result<DestinationSpec> {
     };
     destination.read_events(&mut members)?;
     destination.select_outbox_table()?;
+    destination.read_keep(&mut members)?;
     destination.read_store_keys(&mut members)?;
     destination.read_documents(&mut members)?;
 
@@ -304,6 +311,19 @@ impl DestinationSpec {
             let place = place("", mistake.line);
             mistake.into_error(&place)
         })
+    }
+
+    fn read_keep(&mut self, members: &mut UnreadMembers) -> Result<()> {
+        let Some(keep) = members.choice(KEEP, KEEP_CHOICES)? else { return Ok(()) };
+        let line = keep.line;
+        let is_repeated = match &mut self.stream {
+            Some(attributes) => attributes.insert(KEEP.to_owned(), keep.value.into()).is_some(),
+            None => self.part.settings.insert(KEEP.to_owned(), keep).is_some(),
+        };
+        if is_repeated {
+            return Err(Mistake::new(line, "keep is repeated", "remove one of them"));
+        }
+        Ok(())
     }
 
     fn read_events(&mut self, members: &mut UnreadMembers) -> Result<()> {

@@ -217,3 +217,16 @@ fn a_mistaken_rule_has_its_line() {
         assert!(error.remedy.contains(suggestion), "{error:?}");
     }
 }
+
+#[test]
+fn keep_becomes_a_setting_or_an_attribute_and_is_exported_as_a_member() {
+    let text =
+        "name: shop\nsource:\n  url: x\ndestinations:\n  hook:\n    url: x\n    keep: always\n";
+    let spec = PipelineSpec::read(text, "").unwrap();
+    assert_eq!(spec.destinations[0].part.settings["keep"].value, "always");
+    assert_eq!(spec.to_yaml(), text);
+
+    let of_stream = text.replace("    url: x", "    stream: {consumers: [billing]}");
+    let spec = PipelineSpec::read(&of_stream, "").unwrap();
+    assert_eq!(spec.destinations[0].stream.as_ref().unwrap()["keep"], "always");
+}

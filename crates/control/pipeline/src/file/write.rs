@@ -4,6 +4,7 @@ use highwater_pipeline_traits::kind::DOCUMENTS;
 use highwater_pipeline_traits::text::is_hidden;
 use serde_json::{Value, json};
 
+use super::fields::{KEEP, KEEP_CHOICES};
 use super::store_keys::KEYS;
 use super::{
     DestinationSpec, MASK, PartSpec, PipelineSpec, Text, WrittenBatch, acknowledge, documents,
@@ -23,7 +24,7 @@ impl PipelineSpec {
         }
         for destination in &self.destinations {
             lines.push(format!("  {}:", scalar(&destination.key)));
-            lines.extend(indented(2, part(&destination.part, members(destination))));
+            lines.extend(indented(2, destination_lines(destination)));
         }
 
         lines.extend(acknowledge::to_lines(self));
@@ -43,6 +44,16 @@ fn indented(levels: usize, lines: Vec<String>) -> impl Iterator<Item = String> {
 
 fn member(key: &str, text: &Option<Text>) -> Option<String> {
     text.as_ref().map(|text| format!("{key}: {}", scalar(&text.value)))
+}
+
+/// Returns the lines of a destination. Its setting `keep` is written as a member.
+fn destination_lines(destination: &DestinationSpec) -> Vec<String> {
+    let mut common = destination.part.clone();
+    let mut members = members(destination);
+    if common.settings.get(KEEP).is_some_and(|keep| KEEP_CHOICES.contains(&keep.value.as_str())) {
+        members.extend(member(KEEP, &common.settings.remove(KEEP)));
+    }
+    part(&common, members)
 }
 
 fn members(destination: &DestinationSpec) -> Vec<String> {

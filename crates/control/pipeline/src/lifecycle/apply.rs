@@ -171,6 +171,13 @@ impl<'a> FileChange<'a> {
         if pipeline.record.starting.is_empty() {
             fixed_settings::check(context.api.operator(), wanted, &changes)?;
         }
+        let is_new = |change: &Change| change.before.is_none();
+        if context.platform.is_on_kafka()
+            && changes.trail.is_some()
+            && (is_new(&changes.source) || changes.destinations.iter().any(|it| is_new(&it.change)))
+        {
+            context.api.operator().note(&fixed_settings::kafka_retention(&changes.source.after));
+        }
         recovery::begin_before_gaps(&mut changes);
         let checked = Box::pin(checks.run(&mut changes)).await;
         let mut checked =

@@ -71,6 +71,11 @@ pub trait Platform {
     /// Returns true if the followed folder has the file with this path.
     fn follows(&self, path: &str) -> bool;
 
+    /// Returns true if the log is Apache Kafka, whose retention does not know the readers. By default it is not.
+    fn is_on_kafka(&self) -> bool {
+        false
+    }
+
     /// Returns the id of a topic, as a sink stores it in its checkpoint. Returns `None` if the topic
     /// does not exist, which is the default.
     async fn topic_id(&self, _topic: &str) -> Result<Option<String>, CommandError> {

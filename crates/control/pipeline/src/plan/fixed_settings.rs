@@ -64,6 +64,26 @@ fn refusal(wanted: &Wanted<'_>, part: &WantedPart, key: &str, what: String) -> C
     wanted.spec.locate(line, refused(what, String::new()))
 }
 
+/// Describes the retention of a trail on Apache Kafka, given the settings of its `source`.
+pub(crate) fn kafka_retention(source: &Settings) -> String {
+    let [time, size] = TRAIL_OPTIONS.map(|(option, default)| {
+        let value = source.get(&format!("trail.{option}")).map_or(default, String::as_str);
+        value.trim().parse::<u64>().ok()
+    });
+    let time = time.map(|ms| format!("after {} hours", (ms as f64 / 36_000.0).round() / 100.0));
+    let size = size.map(|bytes| format!("beyond {bytes} bytes"));
+
+    let limits = Vec::from_iter(time.into_iter().chain(size));
+    if limits.is_empty() {
+        return "Apache Kafka keeps the trail's records without limit".to_owned();
+    }
+    format!(
+        "Apache Kafka deletes the trail's records {}, also if a destination has not received them, whatever \
+         its keep says; to keep them longer, set the source's trail.retention.ms or trail.retention.bytes",
+        limits.join(" or ")
+    )
+}
+
 pub(crate) fn check(
     operator: &dyn Operator,
     wanted: &Wanted<'_>,
@@ -130,4 +150,22 @@ pub(crate) fn check(
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_retention_on_kafka_names_each_limit() {
+        for (key, value, expected) in [
+            ("name", "shop", "records after 168 hours, also"),
+            ("trail.retention.ms", "5400000", "records after 1.5 hours, also"),
+            ("trail.retention.bytes", "1000", "after 168 hours or beyond 1000 bytes"),
+            ("trail.retention.ms", "-1", "without limit"),
+        ] {
+            let sentence = kafka_retention(&[(key.to_owned(), value.to_owned())].into());
+            assert!(sentence.contains(expected), "{sentence}");
+        }
+    }
 }

@@ -9,7 +9,7 @@ use highwater_pipeline_traits::server::{Server, own_path, post};
 use highwater_pipeline_traits::{Client, ConnectorState, ConnectorStatus};
 use serde_json::json;
 
-use super::policy::{Policy, policy_of};
+use super::policy::policy_of;
 use super::steps::source_reached;
 use super::{Failure, Result};
 use crate::audit::scope::doubted_tables;
@@ -82,7 +82,7 @@ impl Incident {
                 && form.kind().lacks_position(offset.as_ref());
             // A source need not look for a proof unless its pipeline may act on it.
             let is_history_intact = cause == LostPosition::Expired
-                && policy_of(pipeline) != Policy::Manual
+                && policy_of(pipeline).covers_source()
                 && offset.is_some_and(|offset| form.kind().proves_history(&offset));
             let is_retried = status.task_state() == Some(ConnectorState::Restarting);
 

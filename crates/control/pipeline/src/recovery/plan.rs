@@ -187,7 +187,7 @@ pub(super) fn steps(
     let sentence = format!("The source has stopped with {code}: {what}. {read}{slot}");
     steps.push(step(Effect::Read, name, vec![code.clone()], sentence));
     let config = pipeline.source.as_ref().map(|it| it.config.clone()).unwrap_or_default();
-    let has_gaps = Policy::of(&config) != Policy::Manual;
+    let has_gaps = Policy::of(&config).covers_source();
     let notice = match (has_gaps, recovery.compares_first) {
         (true, false) => "The trail gets a gap record and a snapshot of each table.",
         (false, false) => "The trail gets a snapshot of each table.",

@@ -4,9 +4,11 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use highwater_connector::{LostPosition, RECOVERY_POLICY};
 use highwater_pipeline_traits::kind::{Settings, setting};
+use serde_json::json;
 
 use super::incident::{Incident, LostSource};
 use crate::model::pipeline::Pipeline;
+use crate::source::plan::writes_trail;
 
 /// The time within which automatic recoveries count towards the limit.
 const WINDOW: Duration = Duration::from_hours(24);
@@ -18,6 +20,8 @@ const MIN_GAPS: [Duration; 2] = [Duration::from_mins(5), Duration::from_hours(1)
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Policy {
     Manual,
+    /// Only the copies that retention has overtaken. The source of a trail has it unless it sets a policy.
+    OvertakenCopies,
     /// Only if no copy can have a row that the source has lost.
     Safe,
     Always,
@@ -28,8 +32,14 @@ impl Policy {
         match setting(source, RECOVERY_POLICY).trim().to_ascii_lowercase().as_str() {
             "safe" => Self::Safe,
             "always" => Self::Always,
+            "" if json!(source).as_object().is_some_and(writes_trail) => Self::OvertakenCopies,
             _ => Self::Manual,
         }
+    }
+
+    /// Returns true if the source itself may recover. It then proves its history, and reports its gaps.
+    pub(super) const fn covers_source(self) -> bool {
+        matches!(self, Self::Safe | Self::Always)
     }
 
     pub(super) fn permits(self, incident: &Incident) -> bool {
@@ -39,7 +49,9 @@ impl Policy {
         };
         let sinks = match self {
             Self::Manual => false,
-            Self::Safe => !incident.has_doubts && incident.sinks.iter().all(|sink| sink.is_expired),
+            Self::OvertakenCopies | Self::Safe => {
+                !incident.has_doubts && incident.sinks.iter().all(|sink| sink.is_expired)
+            }
             Self::Always => true,
         };
         source && sinks
@@ -47,7 +59,8 @@ impl Policy {
 
     fn permits_source(self, source: &LostSource) -> bool {
         // A mistyped address also leads to another server.
-        !source.is_retried
+        self.covers_source()
+            && !source.is_retried
             && source.cause != LostPosition::OtherServer
             && (self == Self::Always || source.is_history_intact)
     }

@@ -48,7 +48,18 @@ fn only_an_intact_history_is_safe_and_another_server_always_waits() {
         );
         assert!(!Policy::Manual.permits(incident), "{index}");
     }
-    assert_eq!(Policy::of(&[].into()), Policy::Manual);
+}
+
+#[test]
+fn a_trail_without_a_policy_refills_only_an_overtaken_copy() {
+    let policy = Policy::of(&[].into());
+    assert!(policy.permits(&with_sink(Incident::default(), true)));
+    assert!(!policy.permits(&with_sink(Incident::default(), false)));
+    assert!(!policy.permits(&of_source(LostPosition::Expired, true)));
+
+    for (key, value) in [("recovery.policy", "manual"), ("topic.routing", "table")] {
+        assert_eq!(Policy::of(&[(key.to_owned(), value.to_owned())].into()), Policy::Manual);
+    }
 }
 
 #[test]

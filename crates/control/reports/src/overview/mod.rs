@@ -4,6 +4,7 @@
 mod assessment;
 pub(crate) mod audit;
 mod consumer_groups;
+pub(crate) mod crowding;
 mod history;
 mod log_status;
 mod pipelines;
@@ -44,6 +45,7 @@ use crate::file_terms::Wording;
 use crate::response::connector_not_found;
 use assessment::ConnectorAssessment;
 use consumer_groups::ConsumerGroups;
+use crowding::CrowdingReaders;
 use history::{History, Sample};
 use log_status::LogStatus;
 pub use pipelines::pipeline_names;
@@ -60,6 +62,7 @@ struct Overview {
     histories: Mutex<HashMap<String, History>>,
     /// The consumer groups of the embedded log. `None` on Apache Kafka.
     groups: Option<ConsumerGroups>,
+    crowding: CrowdingReaders,
     /// The streams' rates. They are sampled only by requests, because reading the streams' status
     /// makes them check their rules against the source databases.
     stream_rates: Mutex<Rates<String>>,
@@ -84,6 +87,7 @@ pub(crate) fn router(
     streams: Streams,
     embedded: Option<&EmbeddedLog>,
     bootstrap: &Bootstrap,
+    crowding: CrowdingReaders,
 ) -> (Router, PipelineConditions) {
     let log = embedded.map_or_else(
         || LogStatus::of_kafka(bootstrap, worker.configs_topic()),
@@ -96,6 +100,7 @@ pub(crate) fn router(
         cluster: Cluster::new(bootstrap),
         histories: Mutex::default(),
         groups: embedded.map(|embedded| ConsumerGroups::new(embedded, bootstrap)),
+        crowding,
         stream_rates: Mutex::default(),
     });
     tokio::spawn(keep_sampling(Arc::downgrade(&overview)));
@@ -157,7 +162,7 @@ async fn report(
     let files: Vec<_> = declared.iter().filter_map(|(name, it)| it.terms(name)).collect();
     let mut connectors: Vec<_> = summaries.iter().map(|it| overview.entry(it, now)).collect();
     streams.retain(|it| is_shown(Resource::Stream(&it.name)));
-    warnings::mark_acknowledged(&mut streams, &acknowledgements(&overview.worker));
+    overview.crowding.add_warnings(&mut streams);
     stream_lag::mark_behind(&overview.cluster, &mut streams).await;
     let mut groups = overview.groups.as_ref().map(ConsumerGroups::latest).unwrap_or_default();
     groups.retain(|group| is_shown(Resource::Group(&group.name)));
@@ -322,6 +327,7 @@ impl Overview {
             _ => assessed.sentence,
         };
 
+        let crowding = self.crowding.warning_of_sink(&connector.name);
         let mut entry = ConnectorOverview {
             name: connector.name.clone(),
             kind: status.kind.clone().unwrap_or(ConnectorKind::Unknown),
@@ -332,7 +338,7 @@ impl Overview {
             since: assessed.since,
             fresh_until: fresh_until.map(str::to_owned),
             error: assessed.error.map(|error| ErrorObject::of(error.json)),
-            warnings: lines.map(str::to_owned).chain(loss).collect(),
+            warnings: lines.map(str::to_owned).chain(loss).chain(crowding).collect(),
             stale_tables: Some(stale),
             incomplete_copy: Some(is_incomplete),
             audit,

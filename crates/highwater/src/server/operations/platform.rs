@@ -115,6 +115,10 @@ impl Platform for LocalPlatform<'_> {
         highwater_streams::complete_definition(definition)
     }
 
+    fn is_on_kafka(&self) -> bool {
+        self.caller.operations.is_on_kafka
+    }
+
     fn follows(&self, path: &str) -> bool {
         let files = self.caller.operations.worker.followed_files();
         files.is_some_and(|files| files.contains_key(Path::new(path)))

@@ -186,6 +186,9 @@ impl BackupTarget {
             }
             None => begin_first_backup(fs.as_ref(), dir)?,
         }
+        // The folder holds only this backup. Its mode also covers the files of earlier releases. It
+        // cannot be changed on another user's volume, where the modes of the files must do.
+        drop(fs.restrict_dir(dir));
         Ok(Self { fs, dir: dir.to_owned(), previous_segments, _lock: lock })
     }
 

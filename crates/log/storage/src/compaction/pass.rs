@@ -11,12 +11,14 @@ use super::cleanable::{Bounds, Cleanable, ClosedSegment};
 use super::cleaned_transactions::CleanedTransactions;
 use super::offset_map::OffsetMap;
 use super::throttle::Throttle;
+use crate::background::Stop;
 use crate::partition::Partition;
 use crate::segment::batch_reader::BatchReader;
 use crate::segment::transaction_index::Entry;
 use crate::segment::{Segment, Stamped};
 use crate::topic::config::{Roll, TopicConfig};
 use crate::topic::hold;
+use crate::wall_clock::now_ms;
 use crate::{EndMarker, LogError};
 
 /// The current time for a compaction pass, and the limits on its memory and I/O.
@@ -47,6 +49,24 @@ pub(crate) struct Rewritten {
 }
 
 impl Partition {
+    /// Compacts all records now, so that no file keeps a value that was replaced or deleted. Meant
+    /// for a small compacted topic. Blocks on disk I/O.
+    ///
+    /// # Errors
+    /// An I/O error or [`LogError::Damaged`].
+    pub fn compact(&self) -> Result<(), LogError> {
+        /// Room for the map of more than a million keys.
+        const BUFFER_BYTES: usize = 32 << 20;
+
+        self.roll()?;
+        let now_ms = now_ms();
+        if let Some(cleanable) = self.cleanable(now_ms)?.filter(|it| it.dirty_bytes > 0) {
+            let throttle = Throttle::new(None, Stop::default());
+            self.clean(&cleanable, &PassLimits { now_ms, buffer_bytes: BUFFER_BYTES, throttle })?;
+        }
+        Ok(())
+    }
+
     /// Returns the range that can be compacted now, or `None` if the topic is not compacted. Blocks
     /// on disk I/O.
     pub(crate) fn cleanable(&self, now_ms: i64) -> Result<Option<Cleanable>, LogError> {

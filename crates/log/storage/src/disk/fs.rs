@@ -9,7 +9,7 @@ use std::fmt::Debug;
 use std::fs;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
-use std::os::unix::fs::{DirBuilderExt, FileExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -88,6 +88,10 @@ pub trait FileSystem: Send + Sync + Debug {
     fn create_private_dir(&self, path: &Path) -> io::Result<()> {
         self.create_dir(path)
     }
+    /// Closes an existing folder to everyone but its owner, if the system supports permissions.
+    fn restrict_dir(&self, _path: &Path) -> io::Result<()> {
+        Ok(())
+    }
     /// Syncs a folder, so that the creations, renames and removals of files in it survive a power
     /// loss.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
@@ -128,7 +132,8 @@ impl FileSystem for RealFileSystem {
                 options.write(true);
             }
             OpenMode::Create => {
-                options.write(true).create(true).truncate(true);
+                // The log and its backups have connector passwords, and the folder may be open.
+                options.write(true).create(true).truncate(true).mode(0o600);
             }
         }
         Ok(Arc::new(RealFile(options.open(path)?)))
@@ -140,6 +145,10 @@ impl FileSystem for RealFileSystem {
 
     fn create_private_dir(&self, path: &Path) -> io::Result<()> {
         fs::DirBuilder::new().mode(0o700).create(path)
+    }
+
+    fn restrict_dir(&self, path: &Path) -> io::Result<()> {
+        fs::set_permissions(path, fs::Permissions::from_mode(0o700))
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {

@@ -76,6 +76,8 @@ pub struct Partition {
     pub(crate) is_full: AtomicBool,
     /// The first offset that outlives the retention time, or `i64::MAX`.
     pub(crate) extended_from: AtomicI64,
+    /// The first offset that retention spares, or `i64::MAX`.
+    pub(crate) spared_from: AtomicI64,
     /// Held during compaction. Lock it before `writer`.
     pub(crate) cleaning: Mutex<()>,
     /// The offset up to which the partition is compacted, or -1 if unknown.
@@ -130,6 +132,7 @@ impl Partition {
             partition_count,
             is_full: AtomicBool::new(false),
             extended_from: AtomicI64::new(i64::MAX),
+            spared_from: AtomicI64::new(i64::MAX),
             cleaning: Mutex::default(),
             cleaned_to: AtomicI64::new(-1),
             uncleanable: Mutex::default(),

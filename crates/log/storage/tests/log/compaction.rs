@@ -197,6 +197,27 @@ fn lags_and_dirty_ratio_decide_when_compaction_runs() {
 }
 
 #[test]
+fn compacting_at_once_leaves_no_deleted_value_in_a_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = Log::open(Arc::new(RealFileSystem), dir.path(), support::manual()).unwrap();
+    log.create_topic("t", 1, support::settings(&[COMPACT])).unwrap();
+    let partition = log.partition("t", 0).unwrap();
+    let is_on_disk = |text: &str| {
+        let files = std::fs::read_dir(dir.path().join("t-0")).unwrap();
+        let mut contents = files.map(|it| std::fs::read(it.unwrap().path()).unwrap());
+        contents.any(|it| String::from_utf8_lossy(&it).contains(text))
+    };
+
+    partition.put(at(Compression::None, NOW, &[("a", Some("erased")), ("b", Some("kept"))]));
+    partition.compact().unwrap();
+    assert!(is_on_disk("erased"));
+
+    partition.put(at(Compression::None, NOW, &[("a", None)]));
+    partition.compact().unwrap();
+    assert!(!is_on_disk("erased") && is_on_disk("kept"));
+}
+
+#[test]
 fn full_offset_map_shortens_the_pass() {
     let dir = tempfile::tempdir().unwrap();
     let mut config = support::manual();

@@ -155,6 +155,27 @@ fn appends_are_rejected_at_the_total_limit_until_space_is_freed() {
 }
 
 #[test]
+fn spared_records_outlive_the_retention_time_and_size_in_a_full_log() {
+    let dir = tempfile::tempdir().unwrap();
+    let most = 3 * batch(&[1]).len() as u64;
+    let config = LogConfig { total_max_bytes: Some(most), ..support::manual() };
+    let log = Log::open(Arc::new(RealFileSystem), dir.path(), config).unwrap();
+    log.create_topic("t", 1, support::settings(&[("retention.bytes", "0")])).unwrap();
+    let partition = log.partition("t", 0).unwrap();
+    partition.put(batch(&[5]));
+    partition.roll().unwrap();
+    partition.put(batch(&[6]));
+    partition.put(batch(&[7]));
+    assert!(matches!(partition.try_put(batch(&[8])), Err(LogError::TotalLimit { .. })));
+
+    for (spared, log_start) in [(Some(0), 0), (Some(2), 1), (None, 3)] {
+        partition.spare(spared);
+        log.run_retention(NOW);
+        assert_eq!(partition.watermarks_now().log_start, log_start, "{spared:?}");
+    }
+}
+
+#[test]
 fn retention_runs_early_at_the_total_limit() {
     let dir = tempfile::tempdir().unwrap();
     let size = batch(&[1]).len() as u64;

@@ -9,6 +9,7 @@ use super::shard::{MAX_SHARDS, Shard};
 use super::token::MAX_TOKEN_BYTES;
 use crate::api_error::ApiError;
 use crate::resource::qos::{OnGone, QualityOfService};
+use crate::resource::{CONSUMER_NAME, is_consumer_name};
 
 /// The starting point of a connection.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -163,10 +164,9 @@ fn shard(value: &str) -> Result<Shard, ApiError> {
 }
 
 fn consumer(name: &str) -> Result<String, ApiError> {
-    let fits = (1..=64).contains(&name.len())
-        && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
-    fits.then(|| name.to_owned())
-        .ok_or_else(|| invalid_value("consumer", name, "1 to 64 letters, digits and - _ ."))
+    is_consumer_name(name)
+        .then(|| name.to_owned())
+        .ok_or_else(|| invalid_value("consumer", name, CONSUMER_NAME))
 }
 
 /// Returns true if the value starts like a date: `YYYY-MM-`.

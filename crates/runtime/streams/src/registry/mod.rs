@@ -3,6 +3,7 @@
 //!
 //! This module may import from every module folder of the crate except `session` and `api`.
 
+pub(crate) mod consumers;
 pub(crate) mod lease;
 pub(crate) mod store;
 pub(crate) mod validate_topic;
@@ -27,6 +28,7 @@ use crate::resource::Resource;
 use crate::resource::qos::QualityOfService;
 use crate::source::look_back::LookBackCache;
 use crate::time;
+use consumers::ConsumerPosition;
 use store::{Creation, Restored, Unreadable};
 pub(crate) use warnings::Checker;
 
@@ -53,6 +55,8 @@ pub(crate) struct Stream {
     pub(crate) look_back: LookBackCache,
     notice: watch::Sender<Notice>,
     sessions: Mutex<BTreeMap<u64, Arc<SessionStatus>>>,
+    /// The positions of the listed consumers that have connected, by name.
+    positions: Mutex<BTreeMap<String, ConsumerPosition>>,
     groups: Mutex<Vec<Weak<FanoutGroup>>>,
 }
 
@@ -124,6 +128,7 @@ impl Stream {
             look_back: LookBackCache::default(),
             notice: watch::Sender::new(Notice::Open),
             sessions: Mutex::default(),
+            positions: Mutex::default(),
             groups: Mutex::default(),
         })
     }

@@ -8,6 +8,8 @@ pub(crate) mod encoding;
 pub(crate) mod metafields;
 pub(crate) mod qos;
 
+use std::collections::BTreeSet;
+
 use highwater_cdc::rules::events::{WHEN, When};
 use highwater_cdc::rules::fields::{Fields, Problem};
 use highwater_cdc::rules::shape::{DestinationShape, ShapeSpec};
@@ -23,6 +25,9 @@ use qos::QualityOfService;
 
 /// The URL path of the stream resources.
 pub(crate) const BASE: &str = "/services/v2/stream";
+
+/// The form of a consumer's name, for messages.
+pub(crate) const CONSUMER_NAME: &str = "1 to 64 letters, digits and - _ .";
 
 /// A validated stream configuration, with all defaults filled in.
 #[derive(Clone, PartialEq, Debug, Serialize)]
@@ -60,7 +65,21 @@ pub(crate) struct Resource {
     pub(crate) mask_key: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) async_api: Option<Edits>,
+    /// The consumers whose positions retention spares.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) consumers: BTreeSet<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) keep: Option<KeepConsumers>,
     encoding: EncodingAttribute,
+}
+
+/// How long the positions of the listed consumers are kept.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum KeepConsumers {
+    /// Until that endangers a source database.
+    Auto,
+    Always,
 }
 
 /// The topic that a stream reads.
@@ -116,8 +135,19 @@ impl Resource {
             shape: shape(&mut fields),
             mask_key: fields.text("maskKey", 1..=4_096),
             async_api: fields.nested("asyncApi", Edits::parse),
+            consumers: consumers(&mut fields),
+            keep: fields.choice(
+                "keep",
+                &[("auto", KeepConsumers::Auto), ("always", KeepConsumers::Always)],
+            ),
             encoding: EncodingAttribute { json: Encoding::parse(&mut fields) },
         };
+        if !resource.consumers.is_empty() && !resource.reads_trail() {
+            fields.wrong("consumers", "requires source.trail");
+        }
+        if resource.keep.is_some() && resource.consumers.is_empty() {
+            fields.wrong("keep", "requires consumers, which names those whose positions are kept");
+        }
         if resource.require_grants && !resource.reads_trail() {
             fields.wrong(
                 "requireGrants",
@@ -226,6 +256,17 @@ fn when(fields: &mut Fields<'_>) -> When {
     When::parse(&value.to_string()).inspect_err(|why| fields.wrong(WHEN, why)).unwrap_or_default()
 }
 
+fn consumers(fields: &mut Fields<'_>) -> BTreeSet<String> {
+    let Some(value) = fields.get("consumers") else { return BTreeSet::new() };
+    match serde_json::from_value::<BTreeSet<String>>(value.clone()) {
+        Ok(names) if names.iter().all(|name| is_consumer_name(name)) => names,
+        _ => {
+            fields.wrong("consumers", &format!("must be a list of names of {CONSUMER_NAME}"));
+            BTreeSet::new()
+        }
+    }
+}
+
 fn shape(fields: &mut Fields<'_>) -> ShapeSpec {
     let Some(value) = fields.get("shape") else { return ShapeSpec::default() };
     ShapeSpec::parse(&value.to_string())
@@ -290,6 +331,11 @@ fn allowed_in_trail(c: char) -> bool {
 pub(crate) fn is_stream_name(name: &str) -> bool {
     (1..=32).contains(&name.len())
         && name.starts_with(|c: char| c.is_ascii_alphabetic())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
+}
+
+pub(crate) fn is_consumer_name(name: &str) -> bool {
+    (1..=64).contains(&name.len())
         && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
 }
 

@@ -63,7 +63,7 @@ impl<'a> SendLoop<'a> {
     async fn send_all(&mut self) -> Result<!, CloseReason> {
         let Session { group, context, start, admission, .. } = self.session;
         let mut pending = group.next(&self.session.reading().await?);
-        admission.status.progress.lock().next = start.begin.offset;
+        admission.stream.note_start(&admission.status, start.begin.offset);
         *admission.status.watermarks.lock() = Some(pending.from.cursor.watermarks());
         self.add_metadata(metadata::preamble(context, &start.begin)).await?;
         for gap in [start.gap, start.lacks_grant.then_some(Gap::Withdrawn)] {

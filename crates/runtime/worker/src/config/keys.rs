@@ -39,6 +39,7 @@ pub(crate) const DELIVERY_TIMEOUT: &str = "producer.override.delivery.timeout.ms
 pub(crate) const RETENTION_MS: &str = "trail.retention.ms";
 pub(crate) const RETENTION_BYTES: &str = "trail.retention.bytes";
 const RETENTION_POLICY: &str = "trail.retention.policy";
+pub(crate) const WAL_BUDGET: &str = "trail.wal.budget.bytes";
 pub(crate) const FRESHNESS_INTERVAL: &str = "trail.freshness.interval.ms";
 
 pub(crate) const TOLERANCE: &str = "errors.tolerance";
@@ -181,7 +182,8 @@ const RUN_KEYS: &[ConfigKey] = &[
         Importance::Medium,
         "When a database source's pipeline recovers from a lost position by itself, at most three times a \
          day. `safe`, which new pipelines get: if changes expired and the source's history is proven intact. \
-         `always`: also after a restore or a missing slot, which can remove rows that only a copy has.",
+         `always`: also after a restore or a missing slot, which can remove rows that only a copy has. \
+         If the key is absent, only a copy that retention has overtaken recovers by itself.",
     ),
     ConfigKey::new(
         RECOVERY_GAP,
@@ -316,9 +318,19 @@ const TOPIC_KEYS: &[ConfigKey] = &[
         KeyType::Choice(&["time", "readers"]),
         Some("time"),
         Importance::High,
-        "With `readers`, the embedded log keeps unconfirmed records beyond the retention time while it has \
-         space. When it is nearly full, it deletes the records that all sinks have confirmed, unless a stream, \
-         a hold or another group reads the trail. New pipelines set `readers`.",
+        "With `readers`, the embedded log keeps a copy's unconfirmed records beyond the retention time while it \
+         has space. When it is nearly full, it deletes the records that all sinks have confirmed, unless a \
+         stream, a hold or another group reads the trail. New pipelines set `readers`. Undelivered events are \
+         kept under either policy.",
+    ),
+    ConfigKey::new(
+        WAL_BUDGET,
+        number(-1, i64::MAX),
+        Some("-1"),
+        Importance::Medium,
+        "Bytes of WAL that PostgreSQL may retain while the source waits for a full log. Beyond that, the log \
+         gives up its oldest reader, except a sink with `keep=always`. -1: 80 % of `max_slot_wal_keep_size`, or \
+         10 GiB if the server has no limit.",
     ),
     ConfigKey::new(
         FRESHNESS_INTERVAL,

@@ -13,6 +13,7 @@ pub(crate) const DEAD_LETTERS: &str = "errors.deadletterqueue.topic.name";
 pub(crate) const DEAD_LETTER_REPLICAS: &str = "errors.deadletterqueue.topic.replication.factor";
 const DEAD_LETTER_HEADERS: &str = "errors.deadletterqueue.context.headers.enable";
 const BEGIN: &str = "begin";
+pub(crate) const KEEP: &str = "keep";
 const GROUP: &str = "consumer.override.group.id";
 const INSTANCE: &str = "consumer.override.group.instance.id";
 const RESET: &str = "consumer.override.auto.offset.reset";
@@ -56,6 +57,15 @@ const TOPIC_KEYS: &[ConfigKey] = &[
          changes. `earliest`: the retained history. `now`: the end of the topic. `auto`: `snapshot` for a SQL or \
          Iceberg sink on a trail that has lost records, and for any sink on a trail that may hold values which \
          its source hides today; otherwise `earliest`.",
+    ),
+    ConfigKey::new(
+        KEEP,
+        KeyType::Choice(&["auto", "always", "retention"]),
+        Some("auto"),
+        Importance::Medium,
+        "How long the embedded log keeps the records of a trail that the sink has not confirmed. `always`: \
+         until it confirms them. `retention`: as the trail's retention says. `auto`: `retention` for a copy that \
+         can read its tables again; otherwise until the WAL of a source exceeds `trail.wal.budget.bytes`.",
     ),
 ];
 

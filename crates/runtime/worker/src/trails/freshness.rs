@@ -194,7 +194,7 @@ fn is_outdated(stored: Option<Reached>, current: Reached, interval: SignedDurati
     })
 }
 
-fn numeric_fact(facts: &[Fact], name: &str) -> Option<u64> {
+pub(super) fn numeric_fact(facts: &[Fact], name: &str) -> Option<u64> {
     facts.iter().find(|(own, _)| *own == name)?.1.parse().ok()
 }
 
