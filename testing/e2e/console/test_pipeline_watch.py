@@ -93,6 +93,8 @@ class WatchedPipeline(ConsoleTest):
         press(page, "Pause")
         expect(page.locator("[data-condition]")).to_have_text("paused")
         expect(page.locator("#events")).to_contain_text("paused")
+        press(page, "Pause with source")
+        expect(button(page, "Pause with source")).to_have_count(0)
         press(page, "Resume")
         expect(page.locator("[data-condition]")).to_have_text("running")
         self.assertIn("name: depot", page.request.get(link(page, "Export the file").get_attribute("href")).text())

@@ -93,6 +93,8 @@ class Files(ShopTest):
         self.highwater("pipeline", "pause")
         wait_until("the pipeline is paused", lambda: "paused" in self.highwater("pipeline", "list"))
         self.sql("INSERT INTO orders VALUES (2, 'later')")
+        wait_until("the source keeps reading", lambda: '"later"' in self.highwater("topic", "read", "shop"))
+        self.expect("orders", "1|old order")
         self.highwater("pipeline", "resume")
         self.expect("orders", "1|old order\n2|later")
         self.assertIn('DROP PUBLICATION "foreign_one"', self.highwater("pipeline", "delete", "shop", "--yes"))

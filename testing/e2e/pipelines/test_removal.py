@@ -102,7 +102,7 @@ class Removal(ShopTest):
 
     def test_a_pipeline_whose_tables_and_publication_are_gone_is_deleted_and_created_again(self):
         self.start_copy()
-        self.highwater("pipeline", "pause", "shop")
+        self.highwater("pipeline", "pause", "shop", "--source")
         self.sql("DROP SCHEMA public CASCADE; CREATE SCHEMA public", "copy")
         self.sql("DROP PUBLICATION " + self.sql("SELECT pubname FROM pg_publication"))
 

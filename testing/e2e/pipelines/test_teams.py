@@ -102,7 +102,7 @@ class Teams(ShopTest):
                 result = self.server.rest(method, f"{OWN}/connectors/shop-copy/verify")
                 self.assertEqual("987654321" in str(result), user == "admin", result)
 
-        paused = json.loads(self.command("pipeline", "pause", "--output", "json"))
+        paused = json.loads(self.command("pipeline", "pause", "--source", "--output", "json"))
         self.assertEqual(paused["connectors"], ["shop", "shop-copy", "shop-hook"])
         self.command("pipeline", "resume")
 

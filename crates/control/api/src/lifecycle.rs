@@ -262,6 +262,14 @@ pub struct PipelineFile {
     pub text: String,
 }
 
+/// A request to pause a pipeline's destinations.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct PauseRequest {
+    /// Whether to pause the source too. Its database must then retain the changes.
+    pub source: bool,
+}
+
 /// The result of pausing or resuming a pipeline.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Steered {

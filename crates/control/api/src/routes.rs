@@ -167,7 +167,15 @@ pub static ROUTES: &[Route] = &[
         "/pipelines/{pipeline}/file",
         "Export a pipeline as a file",
     ),
+    route::<pipeline_edits::SigningSecret>(
+        "get",
+        "/pipelines/{pipeline}/secret",
+        "Get the signing secret that was generated for a webhook",
+    )
+    .query::<pipeline_edits::WebhookQuery>()
+    .errors(&[409]),
     route::<lifecycle::Steered>("post", "/pipelines/{pipeline}/pause", "Pause a pipeline")
+        .optional_body::<lifecycle::PauseRequest>()
         .errors(&[409, 422]),
     route::<lifecycle::Steered>("post", "/pipelines/{pipeline}/resume", "Resume a pipeline")
         .errors(&[409, 422]),

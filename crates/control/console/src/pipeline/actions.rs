@@ -2,14 +2,18 @@
 
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse as _, Redirect};
-use highwater_api::lifecycle::{DeleteRequest, PipelinePlan, PlanState, RecoverRequest, Steered};
+use highwater_api::lifecycle::{
+    DeleteRequest, PauseRequest, PipelinePlan, PlanState, RecoverRequest, Steered,
+};
 
 use super::{PLAN_CHANGED, address, path, plan_data};
 use crate::visit::{Page, Visit};
 
 /// Pauses or resumes the pipeline. The notice is `partly` if stopped connectors were left alone.
 pub(super) async fn steer(visit: Visit, action: &str) -> Page {
-    let answer = visit.call(Method::POST, &path(&visit, action), None).await?;
+    let request = PauseRequest { source: !visit.field("source").is_empty() };
+    let body = (action == "pause").then(|| serde_json::json!(request));
+    let answer = visit.call(Method::POST, &path(&visit, action), body).await?;
     let steered: Steered = visit.decode(&answer)?;
 
     let done = if steered.stopped.is_empty() { action } else { "partly" };

@@ -1,6 +1,8 @@
 //! Lists, describes, exports, pauses and resumes pipelines.
 
-use highwater_api::lifecycle::{PartStatus, PipelineFile, PipelineList, PipelineStatus, Steered};
+use highwater_api::lifecycle::{
+    PartStatus, PauseRequest, PipelineFile, PipelineList, PipelineStatus, Steered,
+};
 use highwater_api::overview::{Condition, ServerOverview, StepKind};
 use highwater_connector::advice;
 use highwater_pipeline_traits::error::CommandError;
@@ -14,7 +16,7 @@ use crate::model::pipeline::{Kind, ObservedPipelines, Pipeline, StoredDestinatio
 use crate::model::selection::{Lists, names_of};
 use crate::model::{Context, StoredConnector, refused};
 use crate::plan::defaults::has_kafka_events;
-use crate::plan::document_webhook::DOCUMENT_WEBHOOK;
+use crate::plan::document_webhook::{DOCUMENT_WEBHOOK, is_store_url};
 use crate::plan::export::{source_url, spec};
 use crate::plan::shape::effects::shape_sentences;
 use crate::plan::wanted::WEBHOOK_URL;
@@ -72,28 +74,36 @@ pub(super) fn stored_spec(context: Context<'_>, pipeline: &Pipeline) -> Result<P
     Ok(spec(context, pipeline, source))
 }
 
-/// Pauses the source and the sinks, and cancels or holds a recovery.
-pub async fn pause(context: Context<'_>, name: &str) -> Result<Steered> {
+/// Pauses the sinks. The source keeps writing to the log, so that its database retains nothing, unless the request
+/// pauses it too.
+pub async fn pause(context: Context<'_>, name: &str, request: &PauseRequest) -> Result<Steered> {
     let observed = ObservedPipelines::read(context).await?;
     let pipeline = observed.named(name)?;
-    steer(context, pipeline, Client::pause, &recovery::interrupt(context, pipeline).await?).await
+    let recovering = recovery::interrupt(context, pipeline).await?;
+
+    // A recovery would start the sinks again, and only a paused source holds it.
+    let pauses_source =
+        request.source || pipeline.record.recovery.is_some() || !recovering.is_empty();
+    let connectors = pipeline.connectors().filter(|it| pauses_source || it.name != pipeline.name);
+    steer(context, connectors.collect(), Client::pause, &recovering).await
 }
 
 /// Resumes the source and the sinks.
 pub async fn resume(context: Context<'_>, name: &str) -> Result<Steered> {
-    steer(context, ObservedPipelines::read(context).await?.named(name)?, Client::resume, &[]).await
+    let observed = ObservedPipelines::read(context).await?;
+    steer(context, observed.named(name)?.connectors().collect(), Client::resume, &[]).await
 }
 
 /// Applies `action` to each connector that an operator has not stopped. `recovering` are the
 /// connectors that a recovery may have stopped instead.
 async fn steer<'a>(
     context: Context<'a>,
-    pipeline: &Pipeline,
+    connectors: Vec<&StoredConnector>,
     action: impl AsyncFn(Client<'a>, &str) -> Result<()>,
     recovering: &[String],
 ) -> Result<Steered> {
     let mut steered = Steered::default();
-    for connector in pipeline.connectors() {
+    for connector in connectors {
         let is_stopped = ConnectorState::from(connector.state.as_str()) == ConnectorState::Stopped;
         // Pausing a stopped connector would let the next resume start it.
         if is_stopped && !recovering.contains(&connector.name) {
@@ -217,7 +227,9 @@ fn place(
 ) -> Option<String> {
     match kind {
         Kind::Copy => {
-            Some(context.kinds.target_of_class(&stored.class)?.url_of(&stored.shown)?.url)
+            let url = context.kinds.target_of_class(&stored.class)?.url_of(&stored.shown)?.url;
+            // A webhook's path is often its only secret.
+            if is_store_url(&url) { origin(url.split_once(':')?.1) } else { Some(url) }
         }
         Kind::Webhook => origin(setting(&stored.shown, WEBHOOK_URL)),
         Kind::Stream => {

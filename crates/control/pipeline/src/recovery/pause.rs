@@ -24,8 +24,8 @@ use crate::model::{Context, REFUSED, StoredConnector, refused};
 const ATTEMPTS: usize = 40;
 const ATTEMPT_PAUSE: Duration = Duration::from_millis(50);
 
-pub(super) fn is_paused(source: &StoredConnector) -> bool {
-    source.state == ConnectorState::Paused.as_str()
+pub(super) fn is_paused(connector: &StoredConnector) -> bool {
+    connector.state == ConnectorState::Paused.as_str()
 }
 
 /// Returns the error for a recovery that cannot continue.

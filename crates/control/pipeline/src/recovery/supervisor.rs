@@ -204,5 +204,9 @@ async fn permitted_recovery(context: Context<'_>, pipeline: &Pipeline) -> Result
     let incident = Incident::read(context, pipeline).await?;
     let incident = incident.filter(|incident| policy_of(pipeline).permits(incident));
     let recovery = incident.and_then(|it| plan::recovery(context, pipeline, &it).ok());
+
+    // A recovery would start its sinks although an operator has paused them.
+    let paused = Vec::from_iter(pipeline.connectors().filter(|it| is_paused(it)));
+    let recovery = recovery.filter(|it| !paused.iter().any(|sink| it.sinks.contains(&sink.name)));
     Ok(recovery.map(|recovery| Recovery { is_automatic: true, ..recovery }))
 }

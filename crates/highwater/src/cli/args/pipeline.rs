@@ -123,8 +123,25 @@ pub(crate) enum PipelineCommand {
     Show(PipelineName),
     /// Print a pipeline as a file, without its secrets.
     Export(PipelineName),
-    /// Pause a pipeline's source and sinks.
-    Pause(PipelineName),
+    /// Print the signing secret that was generated for a webhook, to give it to the receiver.
+    Secret {
+        #[command(flatten)]
+        pipeline: PipelineName,
+        /// The webhook. [default: the only one with a generated secret]
+        #[arg(long, value_name = "NAME")]
+        destination: Option<String>,
+    },
+    /// Pause a pipeline's destinations.
+    ///
+    /// The source keeps writing its changes to the log, so that the database need not retain them.
+    /// Streams stay open.
+    Pause {
+        #[command(flatten)]
+        pipeline: PipelineName,
+        /// Pause the source too. PostgreSQL then retains WAL until you resume the pipeline.
+        #[arg(long)]
+        source: bool,
+    },
     /// Resume a paused pipeline.
     Resume(PipelineName),
     /// Restart a pipeline's source and destinations, after the cause of an error was fixed.
@@ -153,6 +170,22 @@ pub(crate) enum PipelineCommand {
         /// State that the destination was repaired. This ends a warning about rows that Highwater cannot read.
         #[arg(long, conflicts_with = "withdraw")]
         repaired: bool,
+    },
+    /// Send tables and columns that wait for a review, in a pipeline without a file.
+    ///
+    /// With a file, list them under the destination's `reviewed` instead.
+    Release {
+        #[command(flatten)]
+        pipeline: PipelineName,
+        /// The destination in which they wait.
+        #[arg(long, value_name = "NAME")]
+        destination: String,
+        /// A TABLE or TABLE.COLUMN, as the status prints it. Repeat it for several.
+        #[arg(long = "item", value_name = "NAME", required = true)]
+        items: Vec<String>,
+        /// Do not ask for consent.
+        #[arg(long)]
+        yes: bool,
     },
     /// Compare each copy with the source. Exit code 1 if one differs or could not be compared.
     Verify(ComparedCopies),

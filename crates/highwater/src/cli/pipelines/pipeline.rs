@@ -3,9 +3,12 @@
 use std::collections::BTreeMap;
 
 use highwater_api::lifecycle::{
-    DeleteRequest, PartStatus, PipelineFile, PipelineList, PipelinePlan, PipelineStatus, Steered,
+    DeleteRequest, PartStatus, PauseRequest, PipelineFile, PipelineList, PipelinePlan,
+    PipelineStatus, Steered,
 };
 use highwater_api::overview::ConcernKind;
+use highwater_api::pipeline_edits::ReleaseEdit;
+use highwater_api::pipeline_edits::SigningSecret;
 use highwater_api::repair::RepairPlan;
 use highwater_api::warnings::{AcknowledgeRequest, Acknowledgement, AcknowledgementList};
 use highwater_pipeline::file::JSON_SCHEMA;
@@ -14,7 +17,7 @@ use highwater_pipeline::repair::REFUSED;
 use highwater_pipeline_traits::error::{CommandError, Exit, OUTPUT_CLOSED};
 use highwater_pipeline_traits::operator::Operator as _;
 use highwater_pipeline_traits::server::{Server, fetch, post, url_flag};
-use highwater_pipeline_traits::text::{columns, facts, or_dash, safe, shell_word};
+use highwater_pipeline_traits::text::{columns, facts, or_dash, safe, segment, shell_word};
 use highwater_reports::FileTerms;
 use serde_json::{Value, json};
 
@@ -93,7 +96,7 @@ async fn perform(
             request.in_place = *in_place;
             if *recover {
                 recover::with_file(api, format, spec.name(), &request, *reveal_missing).await?;
-                // As in `highwater run`, the consent to a recovery must not release what waits for a review.
+                // As in `highwater run`, a recovery does not ask for what later tables need.
                 request.unattended = true;
             }
             return conclude(format, &plans::apply(api, &terminal, &request).await?);
@@ -124,8 +127,16 @@ async fn perform(
                 fetch(api, &route(&resolve_name(api, pipeline).await?, "file")).await?;
             Report::new(json!(file), file.text.trim_end())
         }
-        PipelineCommand::Pause(pipeline) => pause_or_resume(api, pipeline, "pause").await?,
-        PipelineCommand::Resume(pipeline) => pause_or_resume(api, pipeline, "resume").await?,
+        PipelineCommand::Secret { pipeline, destination } => {
+            let path = route(&resolve_name(api, pipeline).await?, "secret");
+            let query = destination.as_ref().map(|it| format!("?destination={}", segment(it)));
+            let shown: SigningSecret = fetch(api, &(path + &query.unwrap_or_default())).await?;
+            Report::new(json!(shown), shown.secret.as_str())
+        }
+        PipelineCommand::Pause { pipeline, source } => {
+            pause(api, pipeline, &PauseRequest { source: *source }).await?
+        }
+        PipelineCommand::Resume(pipeline) => resume(api, pipeline).await?,
         PipelineCommand::Restart(parts) => {
             restart::run(api, &resolve_name(api, &parts.pipeline).await?, parts).await?
         }
@@ -145,6 +156,11 @@ async fn perform(
                 repaired: *repaired,
             };
             acknowledge(api, pipeline, &request).await?
+        }
+        PipelineCommand::Release { pipeline, destination, items, yes } => {
+            let path = route(&resolve_name(api, pipeline).await?, "edit");
+            let release = ReleaseEdit { destination: destination.clone(), items: items.clone() };
+            return conclude(format, &plans::release(api, &terminal, &path, release, *yes).await?);
         }
         PipelineCommand::Verify(copies) => {
             let verified = compare(api, copies).await?;
@@ -314,26 +330,41 @@ async fn file_terms(api: &Api, name: &str) -> Option<FileTerms> {
     Some(FileTerms::of_parts(name, &status.file?, parts.map(|it| it.part)))
 }
 
-/// Pauses or resumes a pipeline. `action` is `pause` or `resume`.
-async fn pause_or_resume(
+async fn pause(
     api: &Api,
     pipeline: &PipelineName,
-    action: &str,
+    request: &PauseRequest,
 ) -> Result<Report, CommandError> {
     let name = resolve_name(api, pipeline).await?;
-    let steered: Steered = post(api, &route(&name, action), &json!({})).await?;
-    let mut text = match action {
-        "pause" => format!(
-            "Pausing pipeline {name}. Its source must keep the changes until you resume it."
-        ),
-        _ => format!("Resuming pipeline {name}."),
+    let steered: Steered = post(api, &route(&name, "pause"), request).await?;
+    let text = if steered.connectors.contains(&name) {
+        format!("Pausing pipeline {name}. Its source must keep the changes until you resume it.")
+    } else if request.source {
+        format!("Pausing the destinations of pipeline {name}.")
+    } else if steered.connectors.is_empty() {
+        format!("Pipeline {name} has no destination to pause. To pause its source, add --source.")
+    } else {
+        format!(
+            "Pausing the destinations of pipeline {name}. To pause its source too, add --source."
+        )
     };
+    Ok(steering_report(api, &steered, text))
+}
+
+async fn resume(api: &Api, pipeline: &PipelineName) -> Result<Report, CommandError> {
+    let name = resolve_name(api, pipeline).await?;
+    let steered: Steered = post(api, &route(&name, "resume"), &json!({})).await?;
+    Ok(steering_report(api, &steered, format!("Resuming pipeline {name}.")))
+}
+
+/// Adds the parts that stay stopped to the `text` of a pause or a resume.
+fn steering_report(api: &Api, steered: &Steered, mut text: String) -> Report {
     for connector in &steered.stopped {
         let command =
             format!("highwater connector resume {}{}", shell_word(connector), url_flag(api));
         text += &format!("\nPart {} stays stopped. To start it: {command}", safe(connector));
     }
-    Ok(Report::new(json!(steered), text))
+    Report::new(json!(steered), text)
 }
 
 async fn acknowledge(

@@ -11,7 +11,7 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use highwater_access::{Operation, Resource, sees_row_data};
-use highwater_api::lifecycle::{DeleteRequest, FileRequest, PipelinePlan};
+use highwater_api::lifecycle::{DeleteRequest, FileRequest, PauseRequest, PipelinePlan};
 use highwater_connector::advice;
 use highwater_pipeline::file::PipelineSpec;
 use highwater_pipeline::lifecycle::{self, Context, NOT_FOUND, Notes, Platform as _, recovery};
@@ -44,6 +44,7 @@ pub(super) fn routes() -> Router<Arc<Operations>> {
         .route("/highwater/v1/pipelines/apply", post(apply))
         .route("/highwater/v1/pipelines/{pipeline}/status", get(show))
         .route("/highwater/v1/pipelines/{pipeline}/file", get(export))
+        .route("/highwater/v1/pipelines/{pipeline}/secret", get(secret))
         .route("/highwater/v1/pipelines/{pipeline}/tables", get(tables))
         .route("/highwater/v1/pipelines/{pipeline}/edit", post(edit))
         .route("/highwater/v1/pipelines/{pipeline}/pause", post(pause))
@@ -75,8 +76,12 @@ async fn export(caller: Caller, Path(name): Path<String>) -> Response {
     respond(read(caller, work).await)
 }
 
-async fn pause(caller: Caller, Path(name): Path<String>) -> Response {
-    respond(perform(caller, async move |context| lifecycle::pause(context, &name).await).await)
+async fn pause(caller: Caller, Path(name): Path<String>, body: Bytes) -> Response {
+    let work = async move |context: Context<'_>| {
+        let request = if body.is_empty() { PauseRequest::default() } else { parsed(&body)? };
+        lifecycle::pause(context, &name, &request).await
+    };
+    respond(perform(caller, work).await)
 }
 
 async fn resume(caller: Caller, Path(name): Path<String>) -> Response {
@@ -126,11 +131,22 @@ fn reword_error(file: &FileTerms, mut error: CommandError) -> CommandError {
     error
 }
 
-async fn tables(caller: Caller, Path(name): Path<String>, RawQuery(query): RawQuery) -> Response {
+fn destination_in(query: Option<String>) -> Option<String> {
     let query = query.unwrap_or_default();
     let mut parameters = form_urlencoded::parse(query.as_bytes());
-    let destination =
-        parameters.find(|(key, _)| key == "destination").map(|(_, it)| it.into_owned());
+    parameters.find(|(key, _)| key == "destination").map(|(_, it)| it.into_owned())
+}
+
+async fn secret(caller: Caller, Path(name): Path<String>, RawQuery(query): RawQuery) -> Response {
+    let destination = destination_in(query);
+    let work = async move |context: Context<'_>| {
+        lifecycle::signing_secret(context, &name, destination.as_deref()).await
+    };
+    respond(read(caller, work).await)
+}
+
+async fn tables(caller: Caller, Path(name): Path<String>, RawQuery(query): RawQuery) -> Response {
+    let destination = destination_in(query);
     let work = async move |context: Context<'_>| {
         lifecycle::selectable_tables(context, &name, destination.as_deref()).await
     };

@@ -106,15 +106,18 @@ pub(super) fn judge(
 }
 
 /// Marks the paused or stopped connectors as needing attention if another connector runs, because they fall behind
-/// until somebody resumes them. A pipeline that is paused as a whole needs none.
+/// until somebody resumes them. A pipeline needs none if all its sinks are paused, as `pipeline pause` leaves them.
 fn flag_partial_pause(wiring: &PipelineOverview, step_concerns: &mut [Concern]) {
-    let is_running_connector = |step: &Step| {
-        let state = ConnectorHealth::from(step.state.as_str());
-        matches!(step.kind, StepKind::Source | StepKind::Sink)
-            && !matches!(state, ConnectorHealth::Paused | ConnectorHealth::Stopped)
-    };
+    let state = |step: &Step| ConnectorHealth::from(step.state.as_str());
+    let is_running =
+        |step: &Step| !matches!(state(step), ConnectorHealth::Paused | ConnectorHealth::Stopped);
+    let sinks = || wiring.readers.iter().filter(|step| step.kind == StepKind::Sink);
 
-    if wiring.sources.iter().chain(&wiring.readers).any(is_running_connector) {
+    let is_source_running =
+        wiring.sources.iter().any(|step| step.kind == StepKind::Source && is_running(step));
+    let are_sinks_paused =
+        sinks().next().is_some() && sinks().all(|step| state(step) == ConnectorHealth::Paused);
+    if sinks().any(is_running) || is_source_running && !are_sinks_paused {
         for paused in step_concerns.iter_mut().filter(|it| it.condition == Condition::Paused) {
             paused.needs_attention = true;
             if let (Some(part), None) = (&paused.part, &paused.remedy) {

@@ -227,11 +227,14 @@ fn an_unknown_state_is_never_healthy() {
 }
 
 #[test]
-fn only_a_pause_of_the_whole_pipeline_needs_nobody() {
+fn only_a_pause_of_all_destinations_needs_nobody() {
     let pause =
         |parts: &mut [Declared]| parts.iter_mut().for_each(|it| it.entry.state = State::Paused);
     assert_eq!(judged(|it| pause(&mut it.connectors)), "paused");
-    assert_eq!(judged(|it| pause(&mut it.connectors[1..])), "paused!");
+    assert_eq!(judged(|it| pause(&mut it.connectors[1..])), "paused");
+    assert_eq!(judged(|it| pause(&mut it.connectors[..1])), "paused!");
+    assert_eq!(judged(|it| it.sink("hook", State::Paused, listed(&["db"]))), "paused!");
+    assert_eq!(judged(|it| it.connectors[1].entry.state = State::Stopped), "paused!");
 }
 
 #[test]
