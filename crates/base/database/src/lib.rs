@@ -33,7 +33,7 @@ pub use engine::{Engine, standard_literal};
 pub use iam::{IAM_KEYS, IAM_REMEDY, IamLogin, IamNeeds, IamPolicy, set_iam_policy};
 pub use keeper::{Keepable, SessionKeeper, SessionLease, delays_shutdown, has_room, is_alive};
 pub use mysql::several::join_statements;
-pub use postgres::fallback::{LoginFailure, log_in, share_tls_fallbacks, tls_fallback_warning};
+pub use postgres::fallback::{LoginFailure, log_in};
 pub use postgres::pooler::Pooler;
 pub use postgres::session_settings::{
     FORMAT_SETTINGS, SERVER_DEPENDENT_SETTINGS, SessionSettings, startup_settings,

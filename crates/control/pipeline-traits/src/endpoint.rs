@@ -3,15 +3,11 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use highwater_connector::advice;
 use highwater_database::postgres::{SchemaChoice, SchemaParameter};
 use highwater_database::{
     Address, ConnectionSettings, DatabaseUrl, IAM_KEYS, IAM_REMEDY, WritableSession,
-    tls_fallback_warning,
 };
 use highwater_verify::{Cause, Database, Engine, Error};
 
@@ -57,8 +53,6 @@ pub struct Endpoint {
     pub engine: Engine,
     address: Address,
     settings: ConnectionSettings,
-    /// Shared by clones, so that an operation with many connections warns once.
-    has_warned_of_tls: Arc<AtomicBool>,
 }
 
 impl Endpoint {
@@ -97,8 +91,7 @@ impl Endpoint {
         let settings = ConnectionSettings::for_client(&url, environment)?;
         let engine = settings.engine;
         let address = Address::of(&settings)?;
-        let mut endpoint =
-            Self { role, engine, address, settings, has_warned_of_tls: Arc::default() };
+        let mut endpoint = Self { role, engine, address, settings };
         if role == "target" {
             // The sink would write to a table that only a later schema of the search path has.
             let one = |name: String| SchemaChoice::one(SchemaParameter::CurrentSchema, &name);
@@ -126,13 +119,7 @@ impl Endpoint {
         settings: ConnectionSettings,
     ) -> Result<Self, CommandError> {
         let address = Address::of(&settings).map_err(unusable_login)?;
-        let mut endpoint = Self {
-            role,
-            engine: settings.engine,
-            address,
-            settings,
-            has_warned_of_tls: Arc::default(),
-        };
+        let mut endpoint = Self { role, engine: settings.engine, address, settings };
         if role == "target" {
             endpoint.set_target_schema(endpoint.settings.schemas.clone());
         }
@@ -144,17 +131,6 @@ impl Endpoint {
     pub fn report_warnings(&self, operator: &dyn Operator) {
         for warning in &self.settings.warnings {
             operator.warn(&format!("{}: {}", self.role, printable(warning.as_bytes())));
-        }
-    }
-
-    fn warn_of_tls_fallback(&self, operator: &dyn Operator) {
-        if let Address::Postgres(login) = &self.address
-            && let Some(finding) = tls_fallback_warning(login, self.role)
-            && !self.has_warned_of_tls.swap(true, Ordering::Relaxed)
-        {
-            // The server's own connections may fare differently.
-            let scope = if operator.is_local() { "for this command, " } else { "" };
-            operator.advise(&advice!("{scope}{}; {}", finding.what, finding.remedy));
         }
     }
 
@@ -339,7 +315,6 @@ impl Endpoint {
             Cause::Login => CommandError::from(error).remedy(remedy),
             _ => error.into(),
         })?;
-        self.warn_of_tls_fallback(operator);
 
         if let Some(schema) = self.schema().filter(|_| self.role == "target")
             && database.value("SELECT current_schema()").await?.is_empty()

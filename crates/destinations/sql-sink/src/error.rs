@@ -15,7 +15,6 @@ pub mod code {
     pub(crate) const INTERRUPTED: &str = "SQL_SINK_INTERRUPTED";
     pub(crate) const FENCED: &str = "SQL_SINK_FENCED";
     pub const LOGIN: &str = "SQL_SINK_LOGIN_REFUSED";
-    pub(crate) const URL_AMBIGUOUS: &str = "SQL_SINK_URL_AMBIGUOUS";
     pub const TABLE: &str = "SQL_SINK_TABLE";
     pub(crate) const RECORD: &str = "SQL_SINK_RECORD";
     pub(super) const POSITION_LOST: &str = "SQL_SINK_POSITION_LOST";

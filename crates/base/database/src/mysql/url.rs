@@ -15,9 +15,6 @@ use crate::{ConnectionSettings, DatabaseUrl, Engine};
 /// Connection settings under the names that [`canonical_name`] returns.
 type Parameters = BTreeMap<&'static str, String>;
 
-const UNVERIFIED_TLS_WARNING: &str = "tls=true encrypts this connection, but does not verify the server; add \
-    ssl-mode=verify_identity to the URL, or ssl-mode=required to accept any certificate";
-
 /// Maps a driver's URL parameter to the canonical name of its setting. `name` must be in lower case
 /// and without separators.
 fn canonical_name(name: &str) -> Option<&'static str> {
@@ -64,7 +61,7 @@ pub(crate) fn resolve(
     url: &DatabaseUrl,
     client: Option<Client<'_>>,
 ) -> Result<ConnectionSettings, String> {
-    let mut all = url_parameters(url, client.is_some())?;
+    let mut all = url_parameters(url)?;
     let mut warnings = Vec::new();
     if let Some(client) = client {
         add_client_defaults(&mut all, client, &mut warnings)?;
@@ -94,15 +91,6 @@ pub(crate) fn resolve(
     }
 
     let mode = ssl_mode(&all)?;
-    let has_go_tls_switch =
-        url.parameters.iter().any(|(name, value)| name == "tls" && flag(value) == Some(true));
-    if has_go_tls_switch
-        && mode == "required"
-        && !text("ssl-mode").to_ascii_lowercase().contains("require")
-    {
-        warnings.push(UNVERIFIED_TLS_WARNING.to_owned());
-    }
-
     // The key encrypts the password only on a connection without TLS.
     if all.contains_key("server-public-key-path") && tls_strength(&mode) < tls_strength("required")
     {
@@ -163,8 +151,8 @@ fn hosts(names: &str, ports: &str) -> Result<(String, u16), String> {
 }
 
 /// Collects the host, user and other parts of a URL, and its query parameters, into one map. If a
-/// parameter is repeated, its last value is used. `is_pasted` is false for the stored URL of a sink.
-fn url_parameters(url: &DatabaseUrl, is_pasted: bool) -> Result<Parameters, String> {
+/// parameter is repeated, its last value is used.
+fn url_parameters(url: &DatabaseUrl) -> Result<Parameters, String> {
     let DatabaseUrl { host, port, user, password, database, .. } = url;
     let parts = [
         ("host", host),
@@ -180,9 +168,8 @@ fn url_parameters(url: &DatabaseUrl, is_pasted: bool) -> Result<Parameters, Stri
             Some(_) if value.is_empty() => {}
             // Prisma's manual puts a socket's path in parentheses.
             Some("socket") => drop(all.insert("socket", value.trim_matches(['(', ')']).to_owned())),
-            // Go's driver verifies the server unless the value is skip-verify. A stored URL does
-            // not, because sinks of version 0.2.0 use it with self-signed certificates.
-            Some("ssl") if is_pasted && name == "tls" && flag(value) == Some(true) => {
+            // Go's driver verifies the server unless the value is skip-verify.
+            Some("ssl") if name == "tls" && flag(value) == Some(true) => {
                 all.extend([("ssl", value.clone()), ("verify-identity", value.clone())]);
             }
             Some(setting) => drop(all.insert(setting, value.clone())),
@@ -413,4 +400,21 @@ pub fn with_key_file(mut tls: ClientTls, key: Option<&str>) -> ClientTls {
         *own = Pem { setting: "database.ssl.key", place: PemPlace::File(path.into()) };
     }
     tls
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stored_url_verifies_the_server_as_the_go_driver_does() {
+        for (query, mode) in [
+            ("tls=true", "verify_identity"),
+            ("tls=true&ssl-mode=required", "required"),
+            ("tls=skip-verify", "required"),
+        ] {
+            let url = DatabaseUrl::parse(&format!("mysql://u@h/d?{query}")).unwrap();
+            assert_eq!(ssl_mode(&url_parameters(&url).unwrap()).unwrap(), mode, "{query}");
+        }
+    }
 }

@@ -6,7 +6,6 @@ use highwater_connector::Retry;
 use tokio_postgres::SimpleQueryMessage;
 use tokio_postgres::error::SqlState;
 
-use super::fallback::SharedFallbacks;
 use super::{Login, LoginError, connection};
 use crate::iam::IamLogin;
 use crate::url::{host_and_port, port_number};
@@ -53,7 +52,6 @@ pub struct HostList {
     preference: String,
     /// The server that [`Login::pin_host`] chose. Clones of the list share it.
     pinned: Arc<OnceLock<Host>>,
-    pub(super) fallbacks: SharedFallbacks,
     /// The login that signs a token for each of these servers.
     pub(super) iam: Option<Arc<IamLogin>>,
 }
@@ -97,7 +95,6 @@ impl HostList {
             wanted,
             preference: String::new(),
             pinned: Arc::default(),
-            fallbacks: Arc::default(),
             iam: IamLogin::read(text)?.map(Arc::new),
         })
     }

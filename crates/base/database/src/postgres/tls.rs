@@ -276,7 +276,7 @@ pub fn tls_error(host: &str, error: &Error) -> ConnectorError {
             code::TLS_HANDSHAKE,
             format!("the TLS handshake with {host} failed: {other}"),
             "check the PostgreSQL log and the settings ssl_min_protocol_version and ssl_ciphers; Highwater \
-             supports TLS 1.2 and 1.3",
+             supports TLS 1.2 and 1.3; or, to send all data unencrypted, set sslmode to disable",
         ),
     }
 }

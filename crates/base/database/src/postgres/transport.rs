@@ -5,6 +5,7 @@
 
 use std::future::{Ready, ready};
 use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -12,17 +13,16 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use highwater_connector::{ConnectorError, ErrorKind};
+use highwater_net::tls::TlsConnector;
 pub use highwater_net::tls::cause as tls_cause;
-use highwater_net::tls::rustls::Error as TlsError;
-use highwater_net::tls::{TlsConnector, certificate_defect};
 use postgres_protocol::message::frontend;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::{TcpStream, ToSocketAddrs, UnixStream};
 use tokio_postgres::tls::{ChannelBinding, TlsConnect, TlsStream};
 
 use super::channel_binding::server_end_point;
-use super::fallback::Fallback;
+use super::fallback::may_fall_back;
 use super::required_auth::AuthGuard;
 use super::tls::{ChannelBindingMode, SslMode, binding_unavailable, tls_error};
 use super::{Login, code, connection};
@@ -63,8 +63,8 @@ pub struct Transport {
     blocked_password_message: Option<BytesMut>,
     /// The check of the server's authentication method. It is removed after the login.
     guard: Option<AuthGuard>,
-    /// Keeps the warning about clear text while this connection is open.
-    pub(super) fallback: Option<Arc<Fallback>>,
+    /// The server's address, if a rejected login may be repeated there without TLS.
+    pub(super) fallback: Option<SocketAddr>,
     /// The token of an IAM login, which was signed for this connection.
     pub(super) token: Option<String>,
 }
@@ -93,11 +93,16 @@ impl Transport {
         }
     }
 
-    /// Connects without TLS, because the server has rejected the user over TLS.
-    pub(super) async fn open_after_rejection(login: &Login) -> io::Result<Self> {
-        let cause = "the server rejects this user's login over TLS".to_owned();
-        let guard = AuthGuard::new(&login.allowed_methods);
-        Ok(Self { guard, ..Self::fall_back(login, tcp(login).await?, cause) })
+    /// Connects without TLS to a server that offers it. The name is not resolved again, because it
+    /// might then lead beyond loopback.
+    pub(super) async fn fall_back(login: &Login, server: SocketAddr) -> io::Result<Self> {
+        let mut message = BytesMut::new();
+        let encoded = frontend::password_message(login.password.as_bytes(), &mut message);
+        Ok(Self {
+            blocked_password_message: encoded.ok().map(|()| message),
+            guard: AuthGuard::new(&login.allowed_methods),
+            ..Self::plain(tcp(server).await?)
+        })
     }
 
     async fn negotiate(login: &Login) -> Result<Self, ConnectorError> {
@@ -108,35 +113,24 @@ impl Transport {
             return Ok(Self::plain(UnixStream::connect(path).await.map_err(unreachable)?));
         }
 
-        let tcp = tcp(login).await.map_err(unreachable)?;
+        let host = if login.address.is_empty() { &login.host } else { &login.address };
+        let tcp = tcp((host.as_str(), login.port)).await.map_err(unreachable)?;
         if login.tls.mode == SslMode::Disable {
             return Ok(Self::plain(tcp));
         }
 
+        let server = tcp.peer_addr().map_err(unreachable)?;
+        let fallback = may_fall_back(&login.tls, server).then_some(server);
         match Self::encrypt(login, tcp).await {
-            Ok(transport) => Ok(transport),
+            Ok(transport) => Ok(Self { fallback, ..transport }),
             Err(EncryptionError::Settings(error)) => Err(error),
-            // As in libpq, `prefer` falls back to an unencrypted connection.
-            Err(EncryptionError::Request(cause) | EncryptionError::Handshake(cause))
-                if login.tls.mode == SslMode::Prefer =>
-            {
-                let cause = format!("the TLS handshake failed: {}", handshake_cause(&cause));
-                Ok(Self::fall_back(login, self::tcp(login).await.map_err(unreachable)?, cause))
+            Err(_) if fallback.is_some() => {
+                Self::fall_back(login, server).await.map_err(unreachable)
             }
             Err(EncryptionError::Request(error)) => {
                 Err(connection(format!("{login:?}: requesting TLS: {error}")))
             }
             Err(EncryptionError::Handshake(error)) => Err(handshake_error(login, &error)),
-        }
-    }
-
-    fn fall_back(login: &Login, tcp: TcpStream, cause: String) -> Self {
-        let mut message = BytesMut::new();
-        let encoded = frontend::password_message(login.password.as_bytes(), &mut message);
-        Self {
-            blocked_password_message: encoded.ok().map(|()| message),
-            fallback: Some(Arc::new(Fallback { server: login.server(), cause })),
-            ..Self::plain(tcp)
         }
     }
 
@@ -157,7 +151,6 @@ impl Transport {
             if login.tls.mode.insists() {
                 return Err(EncryptionError::Settings(tls_unavailable(login)));
             }
-            login.fallbacks().note_no_tls(&login.server());
             return Ok(Self::plain(tcp));
         }
 
@@ -189,9 +182,8 @@ impl Transport {
     }
 }
 
-async fn tcp(login: &Login) -> io::Result<TcpStream> {
-    let host = if login.address.is_empty() { &login.host } else { &login.address };
-    let stream = TcpStream::connect((host.as_str(), login.port)).await?;
+async fn tcp(address: impl ToSocketAddrs) -> io::Result<TcpStream> {
+    let stream = TcpStream::connect(address).await?;
     stream.set_nodelay(true)?;
     let socket = SockRef::from(&stream);
     if stream.peer_addr()?.ip().is_loopback() {
@@ -228,16 +220,6 @@ fn handshake_error(login: &Login, error: &io::Error) -> ConnectorError {
         || connection(format!("{login:?}: the TLS handshake was interrupted: {error}")),
         |cause| tls_error(&login.host, cause),
     )
-}
-
-/// Describes a failed handshake without naming the server.
-fn handshake_cause(error: &io::Error) -> String {
-    if let Some(TlsError::InvalidCertificate(why)) = tls_cause(error)
-        && let Some(defect) = certificate_defect(why)
-    {
-        return format!("the server's certificate {defect}");
-    }
-    error.to_string()
 }
 
 fn tls_unavailable(login: &Login) -> ConnectorError {

@@ -3,7 +3,6 @@
 use highwater_connector::definitions::NOT_CAPTURED;
 use highwater_connector::remedy::Advice;
 use highwater_connector::{FindingCause, SourceKind, advice};
-use highwater_database::postgres::code::TLS_HANDSHAKE;
 use highwater_pipeline_traits::error::{CommandError, Exit};
 use highwater_pipeline_traits::operator::Operator;
 use highwater_pipeline_traits::remedy;
@@ -20,6 +19,9 @@ use crate::lenient::{decode_members, or_default};
 
 /// The code of the finding about a polling source's capture of deletes.
 const DELETES: &str = "SOURCE_DELETES";
+
+/// The code of the note about a PostgreSQL server that lets a slot retain any amount of WAL.
+const WAL_UNLIMITED: &str = "PG_WAL_UNLIMITED";
 
 /// One finding of the server's checks.
 #[derive(Default, Deserialize)]
@@ -50,7 +52,7 @@ impl CheckFinding {
 
     /// Returns true for a finding that one of the specific reports shows.
     fn has_own_report(&self) -> bool {
-        [NOT_CAPTURED, DELETES, TLS_HANDSHAKE].into_iter().any(|code| self.has_code(code))
+        [NOT_CAPTURED, DELETES].into_iter().any(|code| self.has_code(code))
             || self.is_about(EXTENSION_TABLES)
     }
 
@@ -187,6 +189,13 @@ impl FindingsReview {
         }
     }
 
+    /// Advises a limit on the WAL that a slot retains, which protects the database while Highwater is down.
+    pub(super) fn report_unlimited_wal(&self, operator: &dyn Operator) {
+        for finding in self.decoded().filter(|finding| finding.has_code(WAL_UNLIMITED)) {
+            operator.note(&format!("{}; {}", or_dash(&finding.what), finding.remedy));
+        }
+    }
+
     /// Reports whether a source that polls can capture deletes, which depends on its user's rights.
     pub(super) fn report_deletes(&self, operator: &dyn Operator) {
         for finding in self.decoded().filter(|finding| finding.has_code(DELETES)) {
@@ -196,15 +205,6 @@ impl FindingsReview {
             } else {
                 operator.advise(&advice!("{what}; {}", finding.remedy));
             }
-        }
-    }
-
-    /// Warns if the server's connection to the source has fallen back to clear text.
-    pub(super) fn report_tls_fallback(&self, operator: &dyn Operator) {
-        for finding in self.decoded().filter(|it| it.has_code(TLS_HANDSHAKE) && it.is_warning()) {
-            let what = safe(or_dash(&finding.what));
-            let remedy = finding.remedy.map(|text| safe(text));
-            operator.advise(&advice!("{what}; {remedy}"));
         }
     }
 

@@ -132,8 +132,10 @@ fn report_and_require_ready(
     operator.report(Event::Findings(&review.findings));
     review.report_deletes(operator);
     review.report_extension_tables(operator);
-    review.report_tls_fallback(operator);
     review.require_ready(stored, next)?;
+    if stored.is_none() {
+        review.report_unlimited_wal(operator);
+    }
     Ok(review.report_left_out(operator))
 }
 

@@ -95,7 +95,7 @@ impl SinkPipeline {
 
     /// Returns the warnings of a sink whose source has the settings `source`.
     pub(crate) fn warnings_beside(&self, source: &Properties) -> Vec<Finding> {
-        let mut findings = self.connector.warnings(&self.config);
+        let mut findings = Vec::new();
         if !self.encodes_records() {
             return findings;
         }
