@@ -34,6 +34,7 @@ from testing.support.waiting import wait_until
 RELEASE = "0.6.0"
 COMMIT = "7e82d2436"
 PIPELINE = "shop"
+SIGNING = "http.signing.secrets"
 SINKS = ["shop-replica", "shop-masked", "shop-lake", "shop-bus", "shop-hook"]
 STREAM = "shop-app"
 FILE = """
@@ -333,6 +334,8 @@ def check_upgrade(site: Installation, old_binary: Path, cleanup: ExitStack) -> I
     yield from compare("steps of the unchanged file", [], plan["steps"])
     # `run` applies the file at its start, so the plan alone would miss a step that needs no consent.
     for name, settings in site.configurations().items():
+        if name == "shop-hook" and SIGNING not in configurations[name]:
+            yield from compare("the unsigned webhook has a secret", "********", settings.pop(SIGNING, None))
         yield from compare(f"changed settings of {name}", set(), settings.items() ^ configurations[name].items())
 
     yield from check_copies(site)

@@ -33,7 +33,7 @@ pub enum Event<'a> {
         /// The request's outcome.
         attempt: &'a Value,
     },
-    /// A secret was generated. It cannot be read again later.
+    /// A webhook's signing secret was generated.
     SigningSecret(&'a str),
     /// A step of a cut-over has ended.
     StepDone {

@@ -19,6 +19,12 @@ pub(crate) const WEBHOOK_MODE: &str = "http.mode";
 pub(crate) const WEBHOOK_SECRET: &str = "http.signing.secrets";
 pub(crate) const WEBHOOK_RULES: &str = "http.rules";
 
+/// The value of a file's `secret` with which requests are not signed. Its setting is empty.
+pub(crate) const NO_SECRET: &str = "none";
+
+/// The start of every generated secret. It sets them apart from an operator's, which are never shown.
+const GENERATED_PREFIX: &str = "whsec_auto";
+
 /// A new webhook retries a 404 for ten minutes, because proxies answer so during a deployment.
 pub(crate) const NOT_FOUND_KEY: &str = "http.retry.not.found.ms";
 pub(crate) const NOT_FOUND_MS: &str = "600000";
@@ -54,11 +60,37 @@ impl Address {
 
 /// Returns a new signing secret.
 pub(crate) fn generate_secret() -> Result<String, CommandError> {
-    let mut bytes = [0; 32];
+    // The prefix is the base64 of three further bytes.
+    let mut bytes = [0; 29];
     SystemRandom::new()
         .fill(&mut bytes)
         .map_err(|_| std::io::Error::other("no random numbers are available"))?;
-    Ok(format!("whsec_{}", BASE64_STANDARD.encode(bytes)))
+    Ok(format!("{GENERATED_PREFIX}{}", BASE64_STANDARD.encode(bytes)))
+}
+
+/// Returns a webhook's signing secret, if Highwater has generated it.
+pub(crate) fn generated_secret(config: &Settings) -> Option<&str> {
+    let secret = setting(config, WEBHOOK_SECRET);
+    // During a rotation, the setting also lists a secret of the operator's.
+    let is_single = secret.matches("whsec_").count() == 1 && !secret.contains("${");
+    (secret.starts_with(GENERATED_PREFIX) && is_single).then_some(secret)
+}
+
+/// Gives a webhook whose file has no secret a generated one, which then stays.
+pub(crate) fn complete_secret(
+    before: Option<&Settings>,
+    after: &mut Settings,
+) -> Result<(), CommandError> {
+    if !after.contains_key(WEBHOOK_SECRET) {
+        let kept = before.and_then(generated_secret).map(str::to_owned);
+        after.insert(WEBHOOK_SECRET.to_owned(), kept.map_or_else(generate_secret, Ok)?);
+    }
+    Ok(())
+}
+
+/// Returns the setting for a `secret` as it is written.
+pub(crate) fn secret_setting(written: &str) -> &str {
+    if written == NO_SECRET { "" } else { written }
 }
 
 /// Returns true if a change makes a webhook need a DELETE of a collection that it has not needed before.
@@ -86,4 +118,41 @@ fn has_moved(before: &Settings, after: &Settings) -> bool {
 
 pub(crate) fn has_mode(config: &Value, mode: &str) -> bool {
     config[WEBHOOK_MODE].as_str().is_some_and(|value| value.trim().eq_ignore_ascii_case(mode))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with_secret(secret: &str) -> Settings {
+        [(WEBHOOK_SECRET.to_owned(), secret.to_owned())].into()
+    }
+
+    fn completed(before: Option<&Settings>, mut after: Settings) -> Settings {
+        complete_secret(before, &mut after).unwrap();
+        after
+    }
+
+    #[test]
+    fn a_webhook_is_signed_unless_it_opts_out() {
+        let first = completed(None, Settings::new());
+        let encoded = generated_secret(&first).unwrap().strip_prefix("whsec_").unwrap();
+        assert_eq!(BASE64_STANDARD.decode(encoded).unwrap().len(), 32);
+        assert_eq!(completed(Some(&first), Settings::new()), first);
+
+        let unsigned = with_secret(secret_setting(NO_SECRET));
+        assert_eq!(completed(Some(&first), unsigned.clone()), with_secret(""));
+
+        for before in [Settings::new(), unsigned, with_secret("whsec_own")] {
+            let after = completed(Some(&before), Settings::new());
+            assert!(generated_secret(&after).is_some() && after != first);
+        }
+    }
+
+    #[test]
+    fn an_operators_secret_never_counts_as_generated() {
+        for secret in ["whsec_own", "whsec_autoA,whsec_own", "whsec_autoA ${env:NEXT}"] {
+            assert_eq!(generated_secret(&with_secret(secret)), None);
+        }
+    }
 }

@@ -53,7 +53,7 @@ impl Operator for Terminal {
     fn report(&self, event: Event<'_>) {
         match (event, event.message()) {
             (Event::SigningSecret(secret), _) => output::note(&format!(
-                "The receiver's signing secret is shown only now:\n{SECRET_VARIABLE}={secret}\n"
+                "Give the receiver this signing secret:\n{SECRET_VARIABLE}={secret}\n"
             )),
             (Event::Detail(_), _) if !self.is_verbose => {}
             // A closed pipe must not end a cut-over halfway.

@@ -224,6 +224,7 @@ mod tests {
         ("GET", "/highwater/v1/pipelines", View),
         ("GET", "/highwater/v1/pipelines/p/status", View),
         ("GET", "/highwater/v1/pipelines/p/file", Admin),
+        ("GET", "/highwater/v1/pipelines/p/secret", Admin),
         ("POST", "/highwater/v1/pipelines/p/pause", Operate),
         ("POST", "/highwater/v1/pipelines/p/resume", Operate),
         ("POST", "/highwater/v1/pipelines/p/acknowledge", Admin),

@@ -101,6 +101,7 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("post", "/highwater/v1/pipelines/apply", "admin"),
     ("get", "/highwater/v1/pipelines/{pipeline}/status", "view"),
     ("get", "/highwater/v1/pipelines/{pipeline}/file", "admin"),
+    ("get", "/highwater/v1/pipelines/{pipeline}/secret", "admin"),
     ("post", "/highwater/v1/pipelines/{pipeline}/pause", "operate"),
     ("post", "/highwater/v1/pipelines/{pipeline}/resume", "operate"),
     ("post", "/highwater/v1/pipelines/{pipeline}/acknowledge", "admin"),

@@ -20,7 +20,7 @@ use crate::plan::events::of_new_webhook;
 use crate::webhook::{
     Address, DELETE_CONSENT, NOT_FOUND_KEY, NOT_FOUND_MS, WEBHOOK_MODE as MODE,
     WEBHOOK_RULES as RULES, WEBHOOK_SECRET as SECRETS, WEBHOOK_URL as URL, generate_secret,
-    has_mode, outlives_delete_consent, starts_deleting_collection,
+    has_mode, outlives_delete_consent, secret_setting, starts_deleting_collection,
 };
 
 /// The variable with a webhook's signing secret.
@@ -189,7 +189,7 @@ impl Webhook {
         );
         config[URL] = url.as_str().into();
         if let Some(secret) = api.operator().variable(SECRET_VARIABLE) {
-            config[SECRETS] = secret.into();
+            config[SECRETS] = secret_setting(&secret).into();
         }
 
         if stored.is_none() {

@@ -10,6 +10,7 @@ mod edit;
 pub(crate) mod file;
 pub(crate) mod hiding;
 mod in_place;
+mod secret;
 mod status;
 pub(crate) mod teams;
 #[cfg(test)]
@@ -19,6 +20,7 @@ pub use acknowledge::acknowledge;
 pub use delete::delete;
 pub use edit::{edit, selectable_tables};
 pub use file::{apply, plan};
+pub use secret::signing_secret;
 pub use status::{export, list, pause, resume, show};
 
 pub use crate::model::record::{applied_files, is_changing};

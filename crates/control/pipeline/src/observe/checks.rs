@@ -27,10 +27,11 @@ use crate::plan::changes::{Change, Changes, DestinationChange};
 use crate::plan::copies::overlap::refuse_overlap;
 use crate::plan::formats::refuse_unreadable;
 use crate::plan::names::{Catalog, Column, confirm};
-use crate::plan::wanted::{CLASS, WEBHOOK_SECRET, WEBHOOK_URL, Wanted, WantedPart};
+use crate::plan::wanted::{CLASS, WEBHOOK_URL, Wanted, WantedPart};
 use crate::plan::{defaults, described};
 use crate::source::check_connector;
 use crate::source::plan::{EXCLUDED_TABLES, SourceConfigBuilder};
+use crate::webhook::generated_secret;
 
 type Result<T> = std::result::Result<T, CommandError>;
 
@@ -68,9 +69,7 @@ impl Checks<'_> {
             |it: &DestinationChange<'_>| it.wanted.kind == Kind::Copy && !it.is_empty();
         let is_source_changed = !changes.source.is_empty();
         let has_other_tables = changes_selection(&changes.source, changes.form);
-        let is_review_due = Box::pin(self.is_review_due(changes)).await?;
         let needs_catalog = has_other_tables
-            || is_review_due
             || changes
                 .destinations
                 .iter()
@@ -101,7 +100,8 @@ impl Checks<'_> {
             changes.renames = renames;
         }
         if let Some(catalog) = &checked.catalog {
-            confirm(self.wanted, changes, catalog)?;
+            let dropped = Box::pin(self.dropped_waiting_tables(changes)).await?;
+            confirm(self.wanted, changes, catalog, &dropped)?;
         }
 
         let mut obstacles = FileObstacles::default();
@@ -114,12 +114,13 @@ impl Checks<'_> {
         Box::pin(self.confirm_described(changes)).await?;
         let unmet = Box::pin(self.unmet_needs(changes)).await?;
         Box::pin(self.confirm_rules(changes)).await?;
-        checked.reshaped = Box::pin(self.confirm_shapes(changes, &unmet, is_review_due)).await?;
+        checked.reshaped = Box::pin(self.confirm_shapes(changes, &unmet)).await?;
         Box::pin(self.add_unmet_needs(&mut obstacles, changes, &unmet)).await;
 
         for destination in &changes.destinations {
             let part = &destination.wanted.part;
             let is_copy = destination.wanted.kind == Kind::Copy;
+            self.note_generated_secret(destination);
             // A table that joins must not overwrite rows that somebody else has put into a target.
             if destination.is_empty() && !is_new(destination) && !(is_copy && has_other_tables) {
                 continue;
@@ -355,16 +356,26 @@ impl Checks<'_> {
             true => error.remedy("correct the URL; or add it to the server's worker.allowed_urls, and restart the server"),
             false => error,
         })?;
-        if wanted.kind == Kind::Webhook
-            && change.before.is_none()
-            && !change.after.contains_key(WEBHOOK_SECRET)
-        {
-            api.operator().warn(&format!(
-                "the requests of {} are not signed; to sign them, add secret:",
-                wanted.spec.key
+        Ok(())
+    }
+
+    /// Tells how to read the secret that a change generates for a webhook.
+    fn note_generated_secret(
+        &self,
+        DestinationChange { wanted, change, .. }: &DestinationChange<'_>,
+    ) {
+        let secret = generated_secret(&change.after);
+        let is_new =
+            secret.is_some() && secret != change.before.as_ref().and_then(generated_secret);
+        if is_new && wanted.spec.secret.is_none() {
+            let api = self.context.api;
+            let [pipeline, key] = [&self.pipeline.name, &wanted.spec.key].map(|it| shell_word(it));
+            api.operator().note(&format!(
+                "{key} gets a generated signing secret. To print it afterwards: highwater pipeline \
+                 secret {pipeline} --destination {key}{}",
+                url_flag(api)
             ));
         }
-        Ok(())
     }
 }
 

@@ -21,11 +21,11 @@ use serde_json::{Map, Value, json};
 
 use super::debezium::{self, KAFKA_SCHEME};
 use super::defaults::{OMIT, UNCHANGED_VALUES, for_whole_rows, needs_of, webhook_begin};
-use super::events;
 use super::fixed_settings::{RENAME_PIPELINE, RENAME_TARGET, moved_source, moved_target};
 use super::shape::settings::keep_reviewed;
 use super::url_references::default_port;
 use super::wanted::{CLASS, WEBHOOK_MODE, WEBHOOK_URL, Wanted, WantedDestination, WantedPart};
+use super::{document_webhook, events};
 use crate::file::MASK;
 use crate::model::pipeline::{
     Kind, ObservedPipelines, Pipeline, StoredDestination, attributes, form_of, prefix_of,
@@ -34,7 +34,9 @@ use crate::model::record::SCHEMA_MEMBER;
 use crate::model::selection::{Lists, WEBHOOK_KEYS, list_keys, unconfirmed};
 use crate::model::{Context, StoredConnector, refused};
 use crate::source::plan::{TABLES, TRAIL, writes_trail};
-use crate::webhook::{DELETE_CONSENT, outlives_delete_consent, starts_deleting_collection};
+use crate::webhook::{
+    DELETE_CONSENT, complete_secret, outlives_delete_consent, starts_deleting_collection,
+};
 
 type Result<T> = std::result::Result<T, CommandError>;
 
@@ -365,6 +367,9 @@ impl<'a> StoredComparison<'a, '_> {
         }
         if *kind == Kind::Webhook {
             events::complete(&mut result.change);
+        }
+        if *kind == Kind::Webhook || document_webhook::is_store_url(&wanted.url) {
+            complete_secret(result.change.before.as_ref(), &mut result.change.after)?;
         }
         result.deletes_collection = self.complete_deletes(part, &mut result.change);
         Ok(result)

@@ -39,7 +39,7 @@ use crate::model::selection::{
 use crate::model::{Context, StoredConnector};
 use crate::source::plan::{name_for, tables_of};
 use crate::source::spelling::Spelling;
-use crate::webhook::{NOT_FOUND_KEY, NOT_FOUND_MS, WEBHOOK_BODY};
+use crate::webhook::{NO_SECRET, NOT_FOUND_KEY, NOT_FOUND_MS, WEBHOOK_BODY, generated_secret};
 
 /// Returns the file of a pipeline that has its source connector.
 pub(crate) fn spec(
@@ -257,6 +257,13 @@ impl Exporter<'_> {
         let mut unshaped = rest.clone();
         let PartSpec { shape, mask_key, .. } = take_shape(&mut unshaped);
         let events = WrittenEvents::take(&mut unshaped);
+        let config = &member.stored.config;
+        if generated_secret(config).is_some() {
+            unshaped.remove(WEBHOOK_SECRET);
+        } else if config.get(WEBHOOK_SECRET).is_some_and(String::is_empty) {
+            unshaped.insert(WEBHOOK_SECRET.to_owned(), NO_SECRET.to_owned());
+        }
+
         let described = match member.kind {
             Kind::Copy => self.copy(&member.stored, unshaped),
             Kind::Webhook => self.webhook(&member.stored.shown, unshaped),

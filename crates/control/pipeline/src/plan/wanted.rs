@@ -36,7 +36,7 @@ use crate::model::selection::{STREAM_KEYS, WEBHOOK_KEYS, list_keys, to_lists, to
 use crate::source::DEFAULT_POLICY;
 use crate::source::plan::{MAX_NAME, SourceConfigBuilder, SourceRequest, name_for};
 use crate::source::spelling::Spelling;
-use crate::webhook::{Address, NOT_FOUND_KEY, NOT_FOUND_MS, WEBHOOK_BODY};
+use crate::webhook::{Address, NOT_FOUND_KEY, NOT_FOUND_MS, WEBHOOK_BODY, secret_setting};
 pub(crate) use crate::webhook::{WEBHOOK_MODE, WEBHOOK_SECRET, WEBHOOK_URL};
 
 pub(crate) const CLASS: &str = "connector.class";
@@ -544,10 +544,9 @@ impl<'a> SettingsDeriver<'a, '_> {
 
         let of_kind = spec.of_kind.iter().map(|(member, text)| (*member, text));
         // A webhook with documents has only one mode.
-        let further = match document_webhook::is_store_url(url) {
-            true => spec.secret.as_ref().map(|secret| ("secret", secret)),
-            false => spec.mode.as_ref().map(|mode| ("mode", mode)),
-        };
+        let is_webhook = document_webhook::is_store_url(url);
+        let further = spec.mode.as_ref().filter(|_| !is_webhook).map(|mode| ("mode", mode));
+        self.secret(spec, part)?;
         for (member, text) in of_kind.chain(further) {
             match kind.form().all_file_keys().into_iter().find(|(own, _)| *own == member) {
                 Some((_, key)) => self.set(part, key, &text.value, text.line)?,
@@ -580,6 +579,11 @@ impl<'a> SettingsDeriver<'a, '_> {
         Ok(())
     }
 
+    fn secret(&self, spec: &DestinationSpec, part: &mut WantedPart) -> Result<()> {
+        let Some(secret) = &spec.secret else { return Ok(()) };
+        self.set(part, WEBHOOK_SECRET, secret_setting(&secret.value), secret.line)
+    }
+
     fn webhook(&self, wanted: &mut WantedDestination<'_>) -> Result<()> {
         let WantedDestination { spec, url, part, .. } = wanted;
         let given = spec.part.url.clone().unwrap_or_default();
@@ -595,11 +599,10 @@ impl<'a> SettingsDeriver<'a, '_> {
 
         // The sink resolves the references itself, so that it stores no token.
         self.set(part, WEBHOOK_URL, &given.value, given.line)?;
-        for (key, text) in [(WEBHOOK_MODE, &spec.mode), (WEBHOOK_SECRET, &spec.secret)] {
-            if let Some(text) = text {
-                self.set(part, key, &text.value, text.line)?;
-            }
+        if let Some(mode) = &spec.mode {
+            self.set(part, WEBHOOK_MODE, &mode.value, mode.line)?;
         }
+        self.secret(spec, part)?;
 
         if let Some(format) = spec.of_kind.get("format") {
             if format.value != SIMPLE {

@@ -176,7 +176,11 @@ async fn a_command_the_guided_start_and_a_file_make_the_same_writes() {
         command.as_file().apply(&by_file, "same").await.unwrap();
 
         for other in [&by_command, &by_form] {
-            assert_eq!(parts(other, &[GENERATED_SECRET]), parts(&by_file, &[]), "{command:?}");
+            assert_eq!(
+                parts(other, &[GENERATED_SECRET]),
+                parts(&by_file, &[GENERATED_SECRET]),
+                "{command:?}"
+            );
             assert_eq!(writes(other), writes(&by_file), "{command:?}");
             assert_export_has_no_step(other, "same").await;
         }
@@ -200,7 +204,8 @@ async fn the_guided_start_records_its_pipeline_and_its_export_creates_the_same()
         perform(&by_export, async |context| lifecycle::apply(context, &request).await)
             .await
             .unwrap();
-        assert_eq!(parts(&by_form, &[]), parts(&by_export, &[]), "{command:?}");
+        let ignored = [GENERATED_SECRET];
+        assert_eq!(parts(&by_form, &ignored), parts(&by_export, &ignored), "{command:?}");
     }
 }
 
