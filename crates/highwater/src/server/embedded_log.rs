@@ -106,6 +106,25 @@ impl EmbeddedLog {
         Bootstrap::new(self.private.local_addr().to_string()).with(self.private_login.clone())
     }
 
+    /// Erases the replaced and deleted records of `topics`, whose values can have passwords.
+    /// Returns a function that does so again.
+    pub(crate) async fn erase_deleted(
+        &self,
+        topics: [String; 2],
+    ) -> Result<Arc<dyn Fn() + Send + Sync>, CommandError> {
+        let log = self.log.clone();
+        let erase = move || {
+            for topic in &topics {
+                if let Some(Err(error)) = log.partition(topic, 0).map(|it| it.compact()) {
+                    tracing::warn!(topic, %error, "deleted settings stay on disk until the next start");
+                }
+            }
+        };
+        // A crash can have separated a deletion from its erasure.
+        blocking(erase.clone()).await?;
+        Ok(Arc::new(erase))
+    }
+
     /// Returns a runner of backup and restore jobs for this log.
     pub(crate) fn backups(&self, settings: &Settings) -> Arc<BackupJobs> {
         let archive = settings.archive.as_ref().map(|archive| archive.dir.clone());

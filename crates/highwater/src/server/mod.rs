@@ -241,15 +241,13 @@ impl Server {
         let streams_config = watched(&gate, streams_config(settings, &bootstrap)).await?;
         let connectors = registry.connectors(settings, &bootstrap);
         let registry = &registry.sharing(&connectors);
-        let worker = start_worker(
-            settings,
-            registry,
-            connectors,
-            log_levels,
-            &bootstrap,
-            http_address,
-            runs_file,
-        );
+        let mut config = worker_config(settings, &registry.kinds, &bootstrap, http_address);
+        config.loggers = log_levels;
+        if let Some(embedded) = &embedded {
+            let topics = [config.configs_topic.clone(), streams_config.state_topic.clone()];
+            config.erase_deleted = Some(embedded.erase_deleted(topics).await?);
+        }
+        let worker = start_worker(settings, config, connectors, runs_file);
         let worker = watched(&gate, worker).await?;
         gate.measure_tasks(worker.clone());
         document_files::spawn_removal(&plugins::host(settings, &bootstrap), worker.clone());
@@ -392,15 +390,10 @@ async fn listen_http(address: SocketAddr) -> Result<TcpListener, CommandError> {
 
 async fn start_worker(
     settings: &Settings,
-    registry: &Registry,
+    config: highwater_worker::WorkerConfig,
     connectors: Vec<highwater_worker::Plugin>,
-    log_levels: Arc<LogLevels>,
-    bootstrap: &Bootstrap,
-    http: SocketAddr,
     runs_file: bool,
 ) -> Result<Worker, CommandError> {
-    let mut config = worker_config(settings, &registry.kinds, bootstrap, http);
-    config.loggers = log_levels;
     if settings.kafka_cluster.is_some() {
         settings.sharing.check_files()?;
     }

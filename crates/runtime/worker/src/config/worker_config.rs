@@ -262,6 +262,9 @@ pub struct WorkerConfig {
     pub checks: ValidationPool,
     /// Creates the tasks' writers. See [`WriterFactory`].
     pub writers: WriterFactory,
+    /// Erases deleted configurations from the log's files, because they can have passwords. It
+    /// blocks. `None` if the log offers no way to do that, as Apache Kafka does not.
+    pub erase_deleted: Option<Arc<dyn Fn() + Send + Sync>>,
     /// Returns the login check for a sink's class and configuration, if that class has one.
     pub target_login: fn(&str, &Config) -> Option<LoginCheck>,
 }
@@ -296,6 +299,7 @@ impl WorkerConfig {
             loggers: Arc::new(NoLoggers),
             checks: ValidationPool::default(),
             writers: Arc::new(highwater_kafka_client::writer),
+            erase_deleted: None,
             target_login: |_, _| None,
         }
     }

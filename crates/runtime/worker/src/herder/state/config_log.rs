@@ -74,8 +74,14 @@ impl ConfigLog {
 
     /// Writes records to the configuration topic, then reads them back and applies them.
     pub(crate) async fn write(&self, records: Vec<OutgoingRecord>) -> Result<(), KafkaError> {
+        let deletes = records.iter().any(|record| record.value.is_none());
         self.shared.journal.write(records).await?;
-        self.catch_up().await
+        self.catch_up().await?;
+
+        if deletes && let Some(erase) = self.shared.worker.erase_deleted.clone() {
+            drop(tokio::task::spawn_blocking(move || erase()).await);
+        }
+        Ok(())
     }
 
     /// Reads the configuration topic to its end and applies the effects.
