@@ -2,6 +2,7 @@
 
 # suite: full
 
+import json
 import re
 
 from testing.e2e.cutover.bank import CUT_OVER, BankTest
@@ -59,7 +60,7 @@ RENAMED = """
     CREATE VIEW mail AS SELECT id, email FROM users GROUP BY id;
     CREATE VIEW of_mail AS SELECT email FROM mail;
     CREATE VIEW paid AS SELECT city, amount FROM users, payments;
-    CREATE VIEW boss AS SELECT id FROM users WHERE city = 'PRIVATE';
+    CREATE VIEW boss AS SELECT id FROM users WHERE city = 'Oslo';
     CREATE FUNCTION total() RETURNS bigint LANGUAGE sql AS 'SELECT count(*) FROM users'"""
 
 POSTGRES_DEFINITIONS = """SELECT definition FROM pg_views WHERE schemaname = 'public'; SELECT enumlabel FROM pg_enum;
@@ -129,6 +130,27 @@ class ShapedDefinitions(BankTest):
         self.assertRegex(named, "public.boss.*public.is_vip.*index vips.*public.nightly.*public.of_boss")
         self.new.run("INSERT INTO notes VALUES (3, 'own'); CALL settle('own')")
         self.assertEqual(self.new.run("SELECT state FROM notes"), "new--\nnew--")
+
+    def test_constants_are_reviewed_once_and_later_ones_wait_for_the_file(self) -> None:
+        users = """CREATE TABLE users (id int PRIMARY KEY, email text, state text DEFAULT 'new');
+            INSERT INTO users VALUES (1, 'PRIVATE@a');
+            CREATE VIEW joined AS SELECT concat(email, 'PRIVATE@a') FROM users"""
+        self.start("postgres", users, applies=False, mask={"users.email": "nobody"})
+        planned = self.shell("highwater pipeline plan bank.yaml")
+        self.assertIn("default public.users.state: 'new'", planned)
+        self.assertRegex(planned, "hidden value: .*view public.joined")
+        self.assertNotIn("PRIVATE", planned)
+        self.shell("highwater pipeline apply bank.yaml --yes")
+
+        self.old.run("CREATE VIEW paying AS SELECT id FROM users WHERE state <> 'free'")
+        [code] = set(re.findall(r"add (\w{8}) to the destination", " ".join(self.shell(PROMOTE, 3).split())))
+        self.assertEqual(self.new.run("SELECT to_regclass('paying') IS NULL"), "t")
+
+        self.spec["destinations"]["moved"]["settings"] = {"schema.review.consent": code}
+        self.file.write_text(json.dumps(self.spec))
+        self.promote()
+        self.assertEqual(self.new.run("TABLE paying"), "1")
+        self.assertNotIn("PRIVATE", self.new.run(POSTGRES_DEFINITIONS))
 
     def test_mysql_shows_no_other_tenant(self) -> None:
         self.start("mysql", MYSQL, applies=False, where=OWN)

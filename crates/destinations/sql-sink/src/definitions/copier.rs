@@ -8,6 +8,7 @@ mod narrowed_objects;
 mod owners;
 mod public_routines;
 mod rebuilds;
+mod review;
 mod shaped_objects;
 mod shaped_views;
 mod trial;
@@ -19,6 +20,7 @@ use highwater_connector::definitions::Definitions;
 use highwater_database::ReadOnlySession;
 use highwater_pipeline_traits::selection::Narrowing;
 
+pub(crate) use self::review::ReviewRequest;
 pub(crate) use self::shaped_objects::ShapedObjects;
 use super::changes::{CreatedObjects, DdlChange, DefinitionComparison, TableEditor};
 use super::differences::{CopiedExtent, CopierPass};
@@ -31,7 +33,7 @@ use super::runner::DdlRunner;
 use super::script::Script;
 use super::store::{DefinitionOwners, SchemaCopyState};
 use super::wanted::TableTranslator;
-use super::{CopyLevel, partitions, prepared, read_only, shared_engine, target_catalog};
+use super::{CopyLevel, partitions, prepared, read_only, reviewed, shared_engine, target_catalog};
 use crate::error::{Result, code, stop};
 use crate::shared::record::{TableName, target_table};
 use crate::shared::settings::{ROLE_MAP, Settings};
@@ -204,11 +206,12 @@ impl Copier {
     }
 
     async fn source(&self, names: &[TableName]) -> Result<SourceObjects> {
+        let reviewed = reviewed::constants(&self.settings).await?;
         if let Some(definitions) = &self.definitions {
             let target = self.settings.engine();
             let keeps_case = self.settings.keeps_case;
             let mut source = DefinitionConverter { definitions, target, keeps_case }.convert();
-            source.catalog.apply_shape(&self.settings.selection, !keeps_case);
+            source.catalog.apply_shape(&self.settings.selection, reviewed, !keeps_case);
             return Ok(source);
         }
 
@@ -216,7 +219,7 @@ impl Copier {
         let mut reader = CatalogSession::Separate(&mut session);
         let mut catalog = reader.empty_catalog().await?;
         reader.fill(&mut catalog, names).await?;
-        catalog.apply_shape(&self.settings.selection, false);
+        catalog.apply_shape(&self.settings.selection, reviewed, false);
         catalog.fold_names(self.settings.keeps_case, self.settings.engine());
         let others = if self.entries.is_some() { Vec::new() } else { reader.others().await? };
         Ok(SourceObjects { catalog, others })

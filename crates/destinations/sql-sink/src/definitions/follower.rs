@@ -21,7 +21,7 @@ use super::reconcile::{ReconcileScope, needs_loosening, reconcile};
 use super::runner::DdlRunner;
 use super::store::{CreationStore, ManagedTable};
 use super::text::mentions;
-use super::{CopyLevel, Reason, partitions, read_only, shared_engine, upgrade};
+use super::{CopyLevel, Reason, partitions, read_only, reviewed, shared_engine, upgrade};
 use crate::error::{Result, SinkError, code, retry, stop};
 use crate::shared::evolve::TableMapping;
 use crate::shared::record::{SOURCE_PARTITION, Shape, TableName, source_table};
@@ -677,6 +677,7 @@ async fn read_source(
     trail: Option<&FollowedTrail>,
     names: &[TableName],
 ) -> Result<DefinitionCatalog> {
+    let reviewed = reviewed::constants(settings).await?;
     if let Some(address) = &settings.current_source().await {
         let mut lease = keeper.lease(address, Box::pin(read_only(address, "source"))).await?;
         let mut reader = CatalogSession::Separate(&mut lease.session);
@@ -684,7 +685,7 @@ async fn read_source(
         reader.fill(&mut source, names).await?;
         keeper.keep(lease).await;
 
-        source.apply_shape(&settings.selection, false);
+        source.apply_shape(&settings.selection, reviewed, false);
         source.fold_names(settings.keeps_case, settings.engine());
         return Ok(source);
     }
@@ -703,7 +704,7 @@ async fn read_source(
     let target = settings.engine();
     let keeps_case = settings.keeps_case;
     let mut source = DefinitionConverter { definitions, target, keeps_case }.convert().catalog;
-    source.apply_shape(&settings.selection, !keeps_case);
+    source.apply_shape(&settings.selection, reviewed, !keeps_case);
     Ok(source)
 }
 

@@ -10,6 +10,7 @@
 //! - `wanted`, `objects`, `defaults`, `prerequisites`, `changes` and `script` plan
 //!   statements, without I/O.
 //! - `shaped` applies the sink's filters, masks and new names to the source's definitions.
+//!   `reviewed` supplies the constants that they may have.
 //! - `links` gives compatible types to the columns that foreign keys connect.
 //! - `behaviour` replaces the collations and column clauses that another engine lacks.
 //! - `runner` runs them, and `store` records what Highwater has created.
@@ -39,6 +40,7 @@ mod prepared;
 mod prerequisites;
 mod reader;
 mod reconcile;
+mod reviewed;
 mod runner;
 mod script;
 pub(crate) mod shaped;
@@ -53,7 +55,7 @@ use highwater_database::postgres::SchemaChoice;
 use highwater_database::{Address, ReadOnlySession};
 
 pub(crate) use self::copier::ShapedObjects;
-pub(crate) use self::copier::{Copier, Selection, SourceTable, Stage};
+pub(crate) use self::copier::{Copier, ReviewRequest, Selection, SourceTable, Stage};
 pub(crate) use self::follower::{CheckOccasion, FollowedTrail, Follower};
 use self::model::DefinitionCatalog;
 pub(crate) use self::model::{Omission, Reason};

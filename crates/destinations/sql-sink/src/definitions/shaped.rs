@@ -12,26 +12,23 @@
 //! | Module | Job |
 //! |---|---|
 //! | `gaps` | Chooses the views, routines and triggers that fit the copy |
-//! | `literals` | Finds the constants in a definition |
-//! | `hidden` | Tells which constants are hidden values |
-//! | `routines`, `calls` | Follow constants within a routine, and from one routine to another |
-//! | `functions` | Follows them from a table's clauses into functions |
-//! | `domains`, `enums` | Find them in types |
+//! | `literals` | Lists the constants of a definition |
+//! | `review` | Holds back the definitions whose constants nobody has reviewed |
+//! | `hidden` | Tells which values of a column are hidden |
+//! | `domains`, `enums` | Replace the types that show them |
 //! | `comments` | Removes free text |
 //! | `renames` | Creates views on renamed tables |
 //! | `losses` | Names what the tables lose |
 
-mod calls;
 pub(super) mod comments;
 mod domains;
 mod enums;
-mod functions;
 pub(super) mod gaps;
 mod hidden;
-mod literals;
+pub(super) mod literals;
 mod losses;
 mod renames;
-mod routines;
+pub(super) mod review;
 
 use std::collections::BTreeMap;
 
@@ -41,7 +38,8 @@ use highwater_sink_task::selection::Selection;
 
 pub(super) use self::enums::mysql_text_type;
 use self::hidden::HiddenColumn;
-use self::literals::{accepts_any_text, has_text_value, has_value, matches_with_value};
+use self::literals::{Constants, accepts_any_text, has_value};
+use self::review::{Guards, Reviewed};
 use super::model::{DefinedColumn, DefinedTable, DefinitionCatalog, IndexOrConstraint, ObjectKind};
 use super::text::{mentions, syntax_of};
 use crate::shared::record::TableName;
@@ -148,34 +146,20 @@ impl TableRules {
             .any(|(name, values)| *values != CopiedValues::Original && mentions(expression, name))
     }
 
-    /// Returns true if an expression matches a tested column with a value that fails the condition.
-    fn is_tested_value_in(&self, engine: Engine, expression: &str) -> bool {
-        self.tested.iter().any(|column| column.is_quoted_in(engine, expression))
-    }
-
     /// Returns true if a column's default is a hidden value. A constant is the original value of every
     /// row that was inserted without one.
     fn hides_default(&self, engine: Engine, column: &DefinedColumn) -> bool {
-        let name = column.name.to_lowercase();
-        let mut own = self.tested.iter().filter(|it| it.name == name);
         self.values_of(&column.name) != CopiedValues::Original && has_value(engine, &column.default)
-            || own.any(|it| it.is_shown_by(engine, &column.default))
-            || self.is_tested_value_in(engine, &column.default)
     }
 
-    /// Returns true for a check constraint that reads masked columns, and quotes none of their values.
+    /// Returns true for a check constraint that reads masked columns, and has no text.
     /// A later mask could fail it and stop the sink, so only a promoted copy gets it.
     fn can_check_masks(&self, engine: Engine, object: &IndexOrConstraint) -> bool {
         let sql = &object.definition;
         let mut read = self.values.iter().filter(|(name, _)| mentions(sql, name));
         object.kind == ObjectKind::Check
-            && !has_text_value(engine, sql)
-            && !self.is_tested_value_in(engine, sql)
-            && read.all(|(name, values)| match values {
-                CopiedValues::Original => true,
-                CopiedValues::Absent => false,
-                _ => !matches_with_value(engine, sql, name),
-            })
+            && Constants::of(engine, sql).texts.is_empty()
+            && read.all(|(_, values)| *values != CopiedValues::Absent)
     }
 
     fn rename(&self, column: &mut String) {
@@ -225,11 +209,6 @@ impl TableRules {
 
         let mut values = object.columns.iter().map(|name| self.values_of(name));
         match object.kind {
-            _ if object.columns.is_empty()
-                && self.is_tested_value_in(engine, &object.definition) =>
-            {
-                false
-            }
             // An expression may reject a mask, or quote an original value.
             ObjectKind::Index | ObjectKind::Unique if object.columns.is_empty() => {
                 self.fits_expressions(engine, object)
@@ -276,14 +255,19 @@ impl TableRules {
         };
     }
 
-    /// Removes the clauses of a column that quote a hidden value.
-    fn remove_hidden_values(&self, engine: Engine, column: &mut DefinedColumn) {
+    /// Removes the clauses of a column that are held, or that quote a hidden value.
+    fn remove_clauses(
+        &self,
+        engine: Engine,
+        column: &mut DefinedColumn,
+        is_held: impl Fn(&str) -> bool,
+    ) {
         let original = column.definition(engine);
         if self.hides_default(engine, column) {
             column.default.clear();
         }
-        for clause in [&mut column.generated, &mut column.other_clauses] {
-            if self.is_tested_value_in(engine, clause) {
+        for clause in [&mut column.default, &mut column.generated, &mut column.other_clauses] {
+            if is_held(clause) {
                 clause.clear();
             }
         }
@@ -297,8 +281,7 @@ impl TableRules {
 
     fn apply_to_column(&self, engine: Engine, column: &mut DefinedColumn) {
         let values = self.values_of(&column.name);
-        self.remove_hidden_values(engine, column);
-        if engine == Engine::MySql && self.hides_label(engine, column, &column.labels) {
+        if engine == Engine::MySql && self.hides_label(column, &column.labels) {
             column.drop_mysql_labels();
         }
         if values != CopiedValues::Original {
@@ -366,26 +349,25 @@ fn is_name_token(engine: Engine, token: &str, name: &str) -> bool {
 
 impl DefinedTable {
     /// Returns true if this shaped table has every column that a generation expression of its
-    /// `original` reads, and the expression quotes no hidden value.
-    fn can_generate(&self, engine: Engine, original: &Self, sql: &str, rules: &TableRules) -> bool {
+    /// `original` reads.
+    fn can_generate(&self, original: &Self, sql: &str, rules: &TableRules) -> bool {
         let mut inputs = original.columns.iter().map(|it| &it.name).filter(|it| mentions(sql, it));
-        !rules.is_tested_value_in(engine, sql)
-            && inputs.all(|name| {
-                self.column(name).is_some()
-                    && !rules.names.contains_key(name)
-                    && (rules.values_of(name) == CopiedValues::Original
-                        || !matches_with_value(engine, sql, name))
-            })
+        inputs.all(|name| self.column(name).is_some() && !rules.names.contains_key(name))
     }
 }
 
 impl DefinitionCatalog {
     /// Lets a shaped catalog's tables compute their generated columns, including those that
     /// [`Self::apply_shape`] has removed because they read a masked column.
-    pub(super) fn restore_generated(&mut self, originals: &Self, selection: &Selection) {
+    pub(super) fn restore_generated(
+        &mut self,
+        originals: &Self,
+        selection: &Selection,
+        reviewed: &Reviewed,
+    ) {
         // A list may have left the column out on purpose.
         let restores_masked = !selection.shape().spec().has_column_lists();
-        let quoting = originals.quoting_calls(selection);
+        let held = Guards::of(originals, selection).held_clauses(reviewed);
         for table in &mut self.tables {
             if restores_masked
                 && let Some(original) = originals.table(&table.name)
@@ -395,8 +377,8 @@ impl DefinitionCatalog {
                 for column in &original.columns {
                     if rules.values_of(&column.name) == CopiedValues::Absent
                         && rules.is_altered_in(&column.generated)
-                        && !quoting.contains(&column.generated)
-                        && table.can_generate(self.engine, original, &column.generated, &rules)
+                        && !held.has(&original.name, &column.generated)
+                        && table.can_generate(original, &column.generated, &rules)
                     {
                         table.columns.push(DefinedColumn { is_nullable: true, ..column.clone() });
                     }
@@ -424,31 +406,38 @@ impl DefinitionCatalog {
     }
 
     /// Applies a sink's rules. `is_folded` tells whether the names were converted to lower case.
-    pub(super) fn apply_shape(&mut self, selection: &Selection, is_folded: bool) {
+    pub(super) fn apply_shape(
+        &mut self,
+        selection: &Selection,
+        reviewed: &Reviewed,
+        is_folded: bool,
+    ) {
         if selection.shape().is_empty() {
             return;
         }
 
-        let domains = self.quoting_domains(selection);
+        let spec = selection.shape().spec();
+        let hides_values = spec.has_masks() || spec.has_filters() || spec.has_column_lists();
+        if hides_values && self.engine == Engine::MySql {
+            self.tables.iter_mut().for_each(comments::remove_from);
+        }
+
+        let held = Guards::of(self, selection).held_clauses(reviewed);
+        let domains = self.quoting_domains(&held);
         let enums = self.quoting_enums(selection);
-        let calls = self.quoting_calls(selection);
         for function in self.prerequisites.iter_mut().filter(|it| it.kind == "function") {
             function.sql = comments::without(self.engine, &function.sql);
         }
 
         let rules_by_table = self.retain_running_tables(selection, is_folded);
-        let spec = selection.shape().spec();
-        let hides_values = spec.has_masks() || spec.has_filters() || spec.has_column_lists();
         let no_rules = TableRules::default();
         for table in &mut self.tables {
-            if hides_values && self.engine == Engine::MySql {
-                comments::remove_from(table);
-            }
-
             let rules = rules_by_table.get(&table.name).unwrap_or(&no_rules);
             table.has_hidden_bounds =
                 rules.hides_bounds(table) || selection.copy_name(&table.name.to_string()).is_some();
-            table.remove_clauses(&calls);
+            let source_name = table.name.clone();
+            let is_held = |sql: &str| held.has(&source_name, sql);
+            table.objects.retain(|object| !is_held(&object.definition));
             for object in &mut table.objects {
                 let parent = rules_by_table.get(&object.parent).unwrap_or(&no_rules);
                 rules.apply_to_object(self.engine, object, parent);
@@ -463,8 +452,7 @@ impl DefinitionCatalog {
             // PostgreSQL sends no values for a generated column, which would be empty without its expression.
             if self.engine == Engine::Postgres {
                 table.columns.retain(|column| {
-                    rules.values.contains_key(&column.name)
-                        || !rules.is_tested_value_in(self.engine, &column.generated)
+                    rules.values.contains_key(&column.name) || !is_held(&column.generated)
                 });
             }
             for column in &mut table.columns {
@@ -472,6 +460,7 @@ impl DefinitionCatalog {
                     column.declared.clone_from(&column.base);
                     column.is_custom = false;
                 }
+                rules.remove_clauses(self.engine, column, is_held);
                 rules.apply_to_column(self.engine, column);
             }
             for name in &mut table.key {

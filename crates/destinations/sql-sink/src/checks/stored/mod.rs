@@ -22,6 +22,7 @@ use highwater_verify::{Cause, Database, Engine};
 
 use self::config::{LEVEL, SINK_URL, SOURCE, SOURCE_PASSWORD, SOURCE_URL, target_settings};
 use crate::shared::protection::statements;
+use crate::shared::settings::REVIEW_RESULT;
 use crate::shared::sql::bookkeeping::{OFFSETS, SingleRow, TABLES};
 use crate::shared::sql::{SNAPSHOT_KEYS, SnapshotKeys};
 
@@ -37,7 +38,7 @@ pub(crate) fn url_of(shown: &Settings) -> Option<SinkUrl> {
         return None;
     }
 
-    let mut described = SinkUrl::new(url, [SINK_URL, USER, LEVEL]);
+    let mut described = SinkUrl::new(url, [SINK_URL, USER, LEVEL, REVIEW_RESULT]);
     described.schema = Some(SchemaLevel::named(setting(shown, LEVEL)).unwrap_or(SchemaLevel::None));
     described.source_login_keys = vec![SOURCE, SOURCE_URL, SOURCE_PASSWORD];
     Some(described)

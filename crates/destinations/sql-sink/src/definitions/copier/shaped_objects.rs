@@ -4,8 +4,8 @@
 //! The tables come from the catalog, under those rules. The other objects are copied without their
 //! comments, from the entries of `pg_dump` or from MySQL's catalog, where they are called `others`.
 //!
-//! [`CopyGaps`] leaves out an object that needs something which the copy lacks, or that quotes a *hidden
-//! value*, one that the rules keep out of the copy. The *users* of an object, whose definitions name it, are
+//! [`CopyGaps`] leaves out an object that needs something which the copy lacks, or that has an
+//! unreviewed constant. The *users* of an object, whose definitions name it, are
 //! left out or postponed with it. A set of objects is a set of positions in their list.
 //!
 //! A view is *adapted* if its query is rewritten for the copy's names. A *managed* table is one that
@@ -27,10 +27,11 @@ use crate::definitions::runner::DdlRunner;
 use crate::definitions::script::{Script, is_portable_partitioning};
 use crate::definitions::shaped::comments;
 use crate::definitions::shaped::gaps::{Candidate, CopyGaps, with_users};
+use crate::definitions::shaped::review::{Definition, Guards};
 use crate::definitions::store::{DefinitionOwners, ManagedTable, mysql_key};
 use crate::definitions::text::mentions;
 use crate::definitions::wanted::TableTranslator;
-use crate::definitions::{read_only, target_catalog};
+use crate::definitions::{read_only, reviewed, target_catalog};
 use crate::error::Result;
 use crate::shared::record::TableName;
 use crate::shared::sql::SinkDialect as _;
@@ -110,6 +111,29 @@ impl ShapedObjects {
         Candidate { name: name.to_owned(), sql: parts.join(";\n") }
     }
 
+    /// Lists the objects that use a guarded table. MySQL's are the `others`.
+    pub(super) fn using(
+        &self,
+        engine: Engine,
+        guards: &Guards,
+        others: &[OtherObject],
+    ) -> Vec<Definition> {
+        let (names, candidates): (Vec<_>, Vec<_>) = match engine {
+            Engine::Postgres => {
+                self.entries.iter().map(|it| (it.change(), self.candidate(it))).unzip()
+            }
+            Engine::MySql => {
+                let change = |it: &OtherObject| DdlChange::new(&it.kind, &it.name, String::new());
+                without_comments(others).iter().map(|it| (change(it), mysql_candidate(it))).unzip()
+            }
+        };
+        let using = guards.using(&candidates).into_iter().map(|(at, constants)| {
+            let DdlChange { kind, name, .. } = names[at].clone();
+            Definition { kind, name, constants }
+        });
+        using.collect()
+    }
+
     /// Decides when the copy gets each entry, if at all.
     fn schedule(&self, gaps: &CopyGaps) -> Schedule<'_> {
         let candidates: Vec<_> = self.entries.iter().map(|entry| self.candidate(entry)).collect();
@@ -158,8 +182,8 @@ impl ShapedObjects {
         gaps.adapted(&sql) != sql
     }
 
-    /// Returns true for a trigger function that can show a hidden value. Such a function reads `NEW`
-    /// and `OLD`, so only the triggers that call it name the tables.
+    /// Returns true for a function with a constant that no kept trigger calls. It may belong to a table
+    /// that the copy lacks, so any constant may be a hidden value.
     fn is_revealing_trigger_function(
         &self,
         function: &DumpEntry,
@@ -170,19 +194,11 @@ impl ShapedObjects {
             return false;
         }
 
-        let mut has_kept_trigger = false;
-        for (at, trigger) in self.entries.iter().enumerate() {
-            if trigger.kind == "TRIGGER" && mentions(&trigger.sql, bare_name(function)) {
-                // A trigger's entry is named after its table.
-                if gaps.shows_value(&format!("{};\n{}", trigger.name, function.sql)) {
-                    return true;
-                }
-                has_kept_trigger |= !left_out.contains(&at);
-            }
-        }
-
-        // Without a trigger, the function may belong to a table that the copy lacks. Its columns are
-        // then unknown, so any constant may be a hidden value.
+        let has_kept_trigger = self.entries.iter().enumerate().any(|(at, trigger)| {
+            trigger.kind == "TRIGGER"
+                && mentions(&trigger.sql, bare_name(function))
+                && !left_out.contains(&at)
+        });
         !has_kept_trigger && gaps.has_constant(&function.sql)
     }
 
@@ -229,6 +245,14 @@ fn is_index_of(index: &DumpEntry, view: &DumpEntry) -> bool {
     relation.is_some_and(|(relation, _)| relation.replace('"', "") == name)
 }
 
+fn without_comments(mysql_objects: &[OtherObject]) -> Vec<OtherObject> {
+    let stripped = mysql_objects.iter().map(|other| OtherObject {
+        definition: comments::without(Engine::MySql, &other.definition),
+        ..other.clone()
+    });
+    stripped.collect()
+}
+
 fn mysql_candidate(object: &OtherObject) -> Candidate {
     // No definition can use an object that belongs to a table, such as a trigger.
     Candidate {
@@ -250,7 +274,7 @@ fn has_partition_keys(copy: &ManagedTable, table: &DefinedTable) -> bool {
 
 impl Copier {
     /// Reads the source's tables without the sink's rules.
-    async fn original_tables(&self) -> Result<DefinitionCatalog> {
+    pub(super) async fn original_tables(&self) -> Result<DefinitionCatalog> {
         if let Some(definitions) = &self.definitions {
             let target = self.settings.engine();
             return Ok(DefinitionConverter { definitions, target, keeps_case: true }
@@ -284,7 +308,8 @@ impl Copier {
         shaped: &mut DefinitionCatalog,
     ) -> Result<()> {
         let originals = self.original_tables().await?;
-        shaped.restore_generated(&originals, &self.settings.selection);
+        let reviewed = reviewed::constants(&self.settings).await?;
+        shaped.restore_generated(&originals, &self.settings.selection, reviewed);
         shaped.restore_checks(&originals, &self.settings.selection);
 
         let managed = runner.store().managed().await?;
@@ -318,7 +343,8 @@ impl Copier {
     /// Lists the objects that the copy will lack even after its promotion. Changes nothing.
     pub(crate) async fn expected_omissions(&self) -> Result<Vec<Omission>> {
         let Some(objects) = &self.shaped_objects else {
-            return Ok(self.original_tables().await?.losses(&self.settings.selection));
+            let reviewed = reviewed::constants(&self.settings).await?;
+            return Ok(self.original_tables().await?.losses(&self.settings.selection, reviewed));
         };
         // `others` has the objects of the whole source, although no table is named.
         let others = self.source(&[]).await?.others;
@@ -338,9 +364,12 @@ impl Copier {
         owners: &DefinitionOwners,
     ) -> Result<Script> {
         let source = self.original_tables().await?;
-        let gaps = CopyGaps::new([&source, copies], &self.settings.selection, &objects.unselected);
-        let losses = source.losses(&self.settings.selection);
-        let mut script = Script { omissions: losses, ..Script::default() };
+        let selection = &self.settings.selection;
+        let reviewed = reviewed::constants(&self.settings).await?;
+        let gaps = CopyGaps::new([&source, copies], selection, &objects.unselected, reviewed);
+        let mut script =
+            Script { omissions: source.losses(selection, reviewed), ..Script::default() };
+        script.omissions.extend(self.waiting(&source, Some(objects), others, reviewed));
         if source.engine == Engine::MySql {
             script.append(self.plan_mysql_objects(&source, &gaps, others).await?);
             return Ok(script);
@@ -389,13 +418,7 @@ impl Copier {
         gaps: &CopyGaps,
         others: &[OtherObject],
     ) -> Result<Script> {
-        let others: Vec<_> = others
-            .iter()
-            .map(|other| OtherObject {
-                definition: comments::without(Engine::MySql, &other.definition),
-                ..other.clone()
-            })
-            .collect();
+        let others = without_comments(others);
         let left_out = gaps.left_out(&others.iter().map(mysql_candidate).collect::<Vec<_>>());
 
         let mut script = Script::default();

@@ -9,27 +9,15 @@
 use highwater_sink_task::selection::Selection;
 
 use super::TableRules;
-use super::hidden::HiddenColumn;
 use crate::definitions::model::{DefinedColumn, DefinitionCatalog, Prerequisite};
 use crate::shared::types::Engine;
 
 impl TableRules {
     /// Returns true if the condition tests `column`, and one of the `labels` is a hidden value of it.
-    pub(super) fn hides_label(
-        &self,
-        engine: Engine,
-        column: &DefinedColumn,
-        labels: &[String],
-    ) -> bool {
+    pub(super) fn hides_label(&self, column: &DefinedColumn, labels: &[String]) -> bool {
         let name = column.name.to_lowercase();
-        self.tested.iter().any(|it| it.name == name && hides_any(engine, it, labels))
+        self.tested.iter().any(|it| it.name == name && labels.iter().any(|label| it.hides(label)))
     }
-}
-
-/// `HiddenColumn::hides` takes a constant as lower-case SQL, so each label is written as one.
-fn hides_any(engine: Engine, column: &HiddenColumn, labels: &[String]) -> bool {
-    let mut constants = labels.iter().map(|it| format!("'{}'", it.replace('\'', "''")));
-    constants.any(|constant| column.hides(engine, &constant.to_lowercase()))
 }
 
 impl Prerequisite {
@@ -72,7 +60,7 @@ impl DefinitionCatalog {
             let rules = TableRules::expected(table, selection);
             for column in &table.columns {
                 let own = self.prerequisites.iter().filter(|it| it.is_enum_of(column));
-                let quoting = own.filter(|it| rules.hides_label(self.engine, column, &it.labels));
+                let quoting = own.filter(|it| rules.hides_label(column, &it.labels));
                 enums.extend(quoting.cloned());
             }
         }

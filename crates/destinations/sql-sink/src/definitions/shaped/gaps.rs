@@ -3,7 +3,7 @@
 //! A copy is *shaped* if it has `where`, `columns`, `mask` or `rename`. An object is left out if:
 //!
 //! - it uses a table, a column or a name that the copy lacks;
-//! - it has a *hidden value*, one that those rules keep out of the copy; or
+//! - it has a constant that `review` holds back; or
 //! - it uses another object that is left out.
 //!
 //! A set of objects is a set of positions in a list of [`Candidate`]s.
@@ -12,11 +12,10 @@ use std::collections::BTreeSet;
 
 use highwater_sink_task::selection::Selection;
 
-use super::calls::CallGraph;
-use super::hidden::HiddenColumn;
 use super::literals::has_value;
 use super::renames::RenamedTable;
-use super::{CopiedValues, TableRules, comments, functions, routines};
+use super::review::{Guards, Reviewed};
+use super::{CopiedValues, TableRules, comments};
 use crate::definitions::model::{DefinedColumn, DefinedTable, DefinitionCatalog, Prerequisite};
 use crate::definitions::text::mentions;
 use crate::shared::record::TableName;
@@ -38,8 +37,6 @@ struct TableGaps {
     absent: Vec<String>,
     /// The source's names of the renamed columns, and of the table if it is renamed.
     renamed: Vec<String>,
-    /// The columns that are masked or left out, or that a condition tests.
-    hidden: Vec<HiddenColumn>,
 }
 
 /// The parts of a source's schema that a copy lacks or hides.
@@ -54,13 +51,13 @@ pub(in crate::definitions) struct CopyGaps {
     renamed: Vec<RenamedTable>,
     /// The enums that the copy has as domains over text, because a label is a hidden value.
     enums: Vec<Prerequisite>,
-    /// The tables' own clauses, which can pass a column to a routine.
-    clauses: Vec<String>,
+    guards: Guards,
+    reviewed: Reviewed,
 }
 
 /// Returns a definition in the form in which it is searched. A routine may spell a name in upper case, and
 /// a dollar quote next to a name would count as a part of it.
-fn searchable(sql: &str) -> String {
+pub(super) fn searchable(sql: &str) -> String {
     comments::body_of(sql).map_or_else(|| sql.to_owned(), |parts| parts.join(" ")).to_lowercase()
 }
 
@@ -75,7 +72,9 @@ impl CopyGaps {
         [source, copies]: [&DefinitionCatalog; 2],
         selection: &Selection,
         unselected: &[TableName],
+        reviewed: &Reviewed,
     ) -> Self {
+        let guards = Guards::of(source, selection);
         let mut absent_tables: BTreeSet<_> = unselected.iter().map(|it| it.table.clone()).collect();
         let mut tables = Vec::new();
         for table in &source.tables {
@@ -101,14 +100,13 @@ impl CopyGaps {
         absent_tables.retain(|name| tables.iter().all(|it| it.table != *name));
         // An object that uses a missing domain is left out as one that uses a missing table is.
         // A definition can quote the domain's schema, its name, both or neither.
-        for domain in source.quoting_domains(selection) {
+        for domain in source.quoting_domains(&guards.held_clauses(reviewed)) {
             let quoted = [&domain.schema, &domain.name].map(|it| Engine::Postgres.quoted(it));
             for schema in [&domain.schema, &quoted[0]] {
                 absent_tables.extend([&domain.name, &quoted[1]].map(|it| format!("{schema}.{it}")));
             }
         }
 
-        let clauses = source.tables.iter().flat_map(functions::clauses);
         Self {
             engine: source.engine,
             absent_tables,
@@ -119,7 +117,8 @@ impl CopyGaps {
                 .filter_map(|it| RenamedTable::of(it, selection))
                 .collect(),
             enums: source.quoting_enums(selection),
-            clauses: clauses.map(|clause| clause.in_context).collect(),
+            guards,
+            reviewed: reviewed.clone(),
         }
     }
 
@@ -161,37 +160,6 @@ impl CopyGaps {
             })
     }
 
-    /// Returns the positions of the candidates that have a hidden value, or bring one to its column in a call.
-    pub(super) fn showing_values(&self, candidates: &[Candidate]) -> BTreeSet<usize> {
-        // The tables' clauses follow the candidates in the graph, and are removed from the result.
-        let named = candidates.iter().map(|it| (it.name.as_str(), &it.sql));
-        let definitions: Vec<_> = named
-            .chain(self.clauses.iter().map(|sql| ("", sql)))
-            .map(|(name, sql)| Candidate { name: name.to_lowercase(), sql: searchable(sql) })
-            .collect();
-        let graph = CallGraph::new(self.engine, &definitions);
-
-        let all = 0..candidates.len();
-        let mut showing: BTreeSet<_> =
-            all.filter(|at| self.shows_value(&candidates[*at].sql)).collect();
-        for gaps in &self.tables {
-            for column in &gaps.hidden {
-                showing.extend(graph.showing_value(&gaps.table.to_lowercase(), column));
-            }
-        }
-        showing.retain(|at| *at < candidates.len());
-        showing
-    }
-
-    /// Returns true if `sql` has a constant that can be a hidden value of a column that it uses.
-    pub(in crate::definitions) fn shows_value(&self, sql: &str) -> bool {
-        let lower = searchable(sql);
-        self.tables.iter().any(|gaps| {
-            let table = gaps.table.to_lowercase();
-            gaps.hidden.iter().any(|it| routines::shows_value(self.engine, &lower, &table, it))
-        })
-    }
-
     /// Returns true if `sql` has any constant that could be a row's value.
     pub(in crate::definitions) fn has_constant(&self, sql: &str) -> bool {
         has_value(self.engine, sql)
@@ -201,7 +169,8 @@ impl CopyGaps {
     pub(in crate::definitions) fn left_out(&self, candidates: &[Candidate]) -> BTreeSet<usize> {
         let prevented =
             (0..candidates.len()).filter(|at| self.needs_missing_name(&candidates[*at].sql));
-        with_users(candidates, prevented.chain(self.showing_values(candidates)).collect())
+        let held = self.guards.held_objects(candidates, &self.reviewed);
+        with_users(candidates, prevented.chain(held).collect())
     }
 }
 
@@ -214,9 +183,8 @@ impl TableGaps {
         if selection.copy_name(&names[0]).is_some() {
             renamed.push(table.name.table.clone());
         }
-        let mut hidden = rules.tested.clone();
 
-        for (position, DefinedColumn { name, generated, .. }) in table.columns.iter().enumerate() {
+        for DefinedColumn { name, generated, .. } in &table.columns {
             let values = rules.values_of(name);
             // A promoted copy can compute a generated column that the rules leave out.
             let is_left_out = generated.is_empty()
@@ -226,11 +194,8 @@ impl TableGaps {
             if is_missing {
                 absent.push(name.clone());
             }
-            if is_missing || values != CopiedValues::Original {
-                hidden.push(HiddenColumn { name: name.to_lowercase(), position, condition: None });
-            }
         }
-        Self { table: table.name.table.clone(), absent, renamed, hidden }
+        Self { table: table.name.table.clone(), absent, renamed }
     }
 }
 
@@ -275,7 +240,6 @@ mod tests {
             table: "users".to_owned(),
             absent: vec!["phone".to_owned()],
             renamed: Vec::new(),
-            hidden: vec![HiddenColumn { name: "email".to_owned(), position: 1, condition: None }],
         };
         let absent_tables = ["salaries".to_owned()].into();
         let gaps = CopyGaps {
@@ -284,18 +248,18 @@ mod tests {
             tables: vec![users],
             renamed: Vec::new(),
             enums: Vec::new(),
-            clauses: Vec::new(),
+            guards: Guards::none(Engine::Postgres),
+            reviewed: Reviewed::new(),
         };
 
         let candidates = [
             ("outer", "SELECT * FROM phones"),
             ("phones", "SELECT PHONE FROM Users"),
             ("pay", "SELECT * FROM salaries"),
-            ("boss", "SELECT id FROM users WHERE email = 'boss@example.com'"),
             ("mail", "SELECT email FROM users WHERE id = 1"),
             ("", "SELECT phone FROM shops WHERE email = 'shop@example.com'"),
         ]
         .map(|(name, sql)| Candidate { name: name.to_owned(), sql: sql.to_owned() });
-        assert_eq!(gaps.left_out(&candidates), [0, 1, 2, 3].into());
+        assert_eq!(gaps.left_out(&candidates), [0, 1, 2].into());
     }
 }

@@ -12,17 +12,17 @@ use highwater_cdc::rules::shape::{
     CompareOperator, RowCondition, RowValue, SqlLiteral, ValueCheck,
 };
 
-use super::literals::{is_value, matches_with, quoted_values, tokens};
+use super::literals::{Constants, is_value};
 use crate::definitions::model::DefinedTable;
 use crate::shared::types::Engine;
 
 /// A column of which a copy does not get every value.
 #[derive(Clone)]
-pub(super) struct HiddenColumn {
+pub(in crate::definitions) struct HiddenColumn {
     /// The name, in lower case.
     pub(super) name: String,
-    /// The column's position in its table, at which an `INSERT` without a list has its value.
-    pub(super) position: usize,
+    /// The column's position in its table.
+    pub(in crate::definitions) position: usize,
     /// The condition that tests the column. `None` if all its values are hidden, as by a mask.
     pub(super) condition: Option<RowCondition>,
 }
@@ -68,23 +68,18 @@ impl HiddenColumn {
         condition.columns().iter().any(|name| name.to_lowercase() == self.name)
     }
 
-    /// Returns true if a token in lower case is a constant that only hidden rows may have.
-    pub(super) fn hides(&self, engine: Engine, token: &str) -> bool {
-        let value = token.trim_matches(['\'', '"']).replace("''", "'");
-        is_value(engine, token)
-            && self.condition.as_ref().is_none_or(|it| !self.allows(it, &value, true))
-    }
-
-    /// Returns true if an expression matches the column with a hidden value.
-    pub(super) fn is_quoted_in(&self, engine: Engine, sql: &str) -> bool {
-        matches_with(engine, &sql.to_lowercase(), &self.name, &|token| self.hides(engine, token))
+    /// Returns true for a value that only hidden rows may have.
+    pub(in crate::definitions) fn hides(&self, value: &str) -> bool {
+        is_value(value)
+            && self
+                .condition
+                .as_ref()
+                .is_none_or(|it| !self.allows(it, &value.to_lowercase(), true))
     }
 
     /// Returns true if the column's `default` has a hidden value.
     pub(super) fn is_shown_by(&self, engine: Engine, default: &str) -> bool {
-        let default = default.to_lowercase();
-        let all: Vec<_> = tokens(engine, &default).collect();
-        quoted_values(&all).into_iter().any(|token| self.hides(engine, token))
+        Constants::of(engine, default).all().any(|it| self.hides(&it))
     }
 
     /// Returns true if a row with `value` in this column can give `condition` the result `wanted`.
@@ -171,26 +166,18 @@ mod tests {
     }
 
     #[test]
-    fn an_expression_may_quote_only_a_value_that_passes_the_condition() {
-        for (condition, sql, is_quoted) in [
-            ("tenant = 7", "CHECK ((status = ANY (ARRAY['new'::text, 'paid'::text])))", false),
-            ("tenant = 7", "CHECK ((tenant > 100))", false),
-            ("tenant = 7", "USING btree (id) WHERE ((tenant = 7) AND (kind = 9))", false),
-            ("tenant = 7", "USING btree (id) WHERE (tenant = 9)", true),
-            ("tenant = 7", "CHECK ((9 <> tenant))", true),
-            ("tenant = 7", "CHECK ((tenant = ANY (ARRAY[7, 9])))", true),
-            ("tenant = 7", "CHECK (CASE tenant WHEN 7 THEN a WHEN 9 THEN b END)", true),
-            ("tenant = 7 or shared", "CHECK ((tenant <> 9))", true),
-            ("tenant in (7, 9) and paid", "CHECK ((tenant = ANY (ARRAY[7, 9])))", false),
-            ("tenant <> 'Acme'", "CHECK ((tenant <> 'Acme'::text))", true),
-            ("tenant <> 'Acme'", "CHECK ((tenant = ANY ('{own,Acme}'::text[])))", true),
-            ("not (tenant = 'Acme')", "CHECK ((tenant <> 'own'::text))", false),
-            ("tenant = 'eu'", "CHECK ((length(tenant) = 2))", false),
-            ("tenant = 'eu'", "CHECK ((tenant ~ '^[a-z]{2}$'::text))", false),
-            ("tenant = 'eu'", "CHECK ((tenant ~ '^(eu|us)$'::text))", true),
-            ("tenant % 2 = 0", "CHECK ((tenant <> 9))", true),
+    fn a_value_is_hidden_unless_it_passes_the_condition() {
+        for (condition, value, is_hidden) in [
+            ("tenant = 7", "7", false),
+            ("tenant = 7", "9", true),
+            ("tenant = 7 or shared", "9", true),
+            ("tenant in (7, 9) and paid", "9", false),
+            ("tenant <> 'Acme'", "Acme", true),
+            ("tenant <> 'Acme'", "{own,Acme}", true),
+            ("not (tenant = 'Acme')", "own", false),
+            ("tenant % 2 = 0", "9", true),
         ] {
-            assert_eq!(tenant(condition).is_quoted_in(Engine::Postgres, sql), is_quoted, "{sql}");
+            assert_eq!(tenant(condition).hides(value), is_hidden, "{condition}: {value}");
         }
     }
 

@@ -13,6 +13,7 @@ use highwater_connector::name_parts;
 use highwater_sink_task::selection::Selection;
 
 use super::hidden::HiddenColumn;
+use super::review::{Guards, Reviewed};
 use super::{CopiedValues, TableRules};
 use crate::definitions::changes::DdlChange;
 use crate::definitions::model::{DefinedTable, DefinitionCatalog, ObjectKind, Omission, Reason};
@@ -87,11 +88,14 @@ fn written_values(written: &TableShapeSpec, column: &str) -> Option<CopiedValues
 
 impl DefinitionCatalog {
     /// Lists the defaults, types, indexes, checks and partitions of an unshaped catalog that a copy does not get.
-    pub(in crate::definitions) fn losses(&self, selection: &Selection) -> Vec<Omission> {
-        // These domains, enums and function calls quote a value that the rules hide.
-        let domains = self.quoting_domains(selection);
+    pub(in crate::definitions) fn losses(
+        &self,
+        selection: &Selection,
+        reviewed: &Reviewed,
+    ) -> Vec<Omission> {
+        let held = Guards::of(self, selection).held_clauses(reviewed);
+        let domains = self.quoting_domains(&held);
         let enums = self.quoting_enums(selection);
-        let calls = self.quoting_calls(selection);
         let mut lost = Vec::new();
         for table in &self.tables {
             let name = &table.name;
@@ -100,19 +104,17 @@ impl DefinitionCatalog {
             for column in &table.columns {
                 let values = rules.values_of(&column.name);
                 let is_masked = !matches!(values, CopiedValues::Original | CopiedValues::Absent);
-                if values != CopiedValues::Absent && rules.hides_default(self.engine, column)
-                    || calls.contains(&column.default)
+                if values != CopiedValues::Absent
+                    && (rules.hides_default(self.engine, column) || held.has(name, &column.default))
                 {
                     lost.push(("default", format!("{name}.{}", column.name)));
                 }
-                if rules.is_tested_value_in(self.engine, &column.generated)
-                    || calls.contains(&column.generated)
-                {
+                if held.has(name, &column.generated) {
                     lost.push(("generation expression", format!("{name}.{}", column.name)));
                 }
                 // These are MySQL's other clauses of a column, which can include a check.
                 if is_masked && column.other_clauses.contains("CHECK (")
-                    || rules.is_tested_value_in(self.engine, &column.other_clauses)
+                    || held.has(name, &column.other_clauses)
                 {
                     lost.push(("column clause", format!("{name}.{}", column.name)));
                 }
@@ -122,7 +124,7 @@ impl DefinitionCatalog {
                 {
                     lost.push(("domain", format!("{name}.{}", column.name)));
                 }
-                if rules.hides_label(self.engine, column, &column.labels)
+                if rules.hides_label(column, &column.labels)
                     || enums.iter().any(|it| it.is_enum_of(column))
                 {
                     lost.push(("enum", format!("{name}.{}", column.name)));
@@ -135,7 +137,7 @@ impl DefinitionCatalog {
                 // The last argument matters only for a foreign key, as its parent's rules.
                 if !rules.can_keep(self.engine, object, &rules)
                     && !rules.can_check_masks(self.engine, object)
-                    || calls.contains(&object.definition)
+                    || held.has(name, &object.definition)
                 {
                     lost.push((object.kind.noun(), format!("{} of {name}", object.name)));
                 }
