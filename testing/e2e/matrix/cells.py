@@ -32,27 +32,39 @@ class Selected(NamedTuple):
     events: Sequence[str]
 
 
-# Each source, destination and later event occurs once, and each rule at least once, apart from MySQL and OpenSearch.
+# Each source, destination, rule and event occurs at least once, apart from MySQL and OpenSearch.
 # An event goes where it does the most: a new type to a database copy, and a hidden column to a rule that hides it.
 SELECTION = (
     Selected(
         "postgres",
-        {"postgres": "closed", "iceberg": "closed", "redis": "closed"},
+        {"postgres": "closed", "iceberg": "closed", "redis": "closed", "webhook-events": "closed"},
         (
             "add-column",
             "rejected-schema-change",
             "retype-partitioning-column",
             "rename-hidden-column",
+            "reused-column-name",
+            "typed-columns",
             "add-table",
             "unchanged-long-value",
             "gap",
             "lost-data-folder",
+            "rename-table",
         ),
     ),
     Selected(
         "mariadb",
         {"mariadb": "exclusion", "kafka": "exclusion", "webhook-events": "where", "redis-invalidate": "where"},
-        ("add-generated-column", "widen-column", "retype-column", "rebuild-table", "cancelled-snapshot", "cascade"),
+        (
+            "add-generated-column",
+            "widen-column",
+            "retype-column",
+            "typed-columns",
+            "truncate",
+            "rebuild-table",
+            "cancelled-snapshot",
+            "cascade",
+        ),
     ),
     Selected("sqlserver", {"kafka-events": "mask", "meilisearch": "mask"}, ("drop-hidden-column", "outage")),
     Selected("oracle", {"kafka-row": "columns", "kafka-simple": "columns", "documents": "columns"}, ("rename-column",)),

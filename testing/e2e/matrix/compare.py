@@ -39,12 +39,14 @@ class Fault:
 
 @dataclass(frozen=True)
 class RowEvent:
-    """An insert (`c`), update (`u`) or delete (`d`), as a receiver of events sees it."""
+    """An insert (`c`), update (`u`), delete (`d`) or truncate (`t`), as a receiver of events sees it."""
 
     table: str
     key: str
     operation: str
     after: Row | None
+    # The key that an update has replaced.
+    old_key: str = ""
 
 
 def leaks(received: str) -> list[Fault]:
@@ -61,7 +63,7 @@ def table_faults(
     A poll can precede the next read of the dictionary, so such a row may also lack the newest column if that is NULL.
     """
     table = model.tables[name]
-    rows = found.get(rule.target_name(name), [])
+    rows = found.get(rule.target_name(model, name), [])
     by_key = {str(row.get("id")): row for row in rows}
     expected = {str(key): key for key, row in table.rows.items() if rule.selects(name, row)}
 
@@ -88,7 +90,7 @@ def table_faults(
 
 def stray_tables(model: Model, rule: Rule, found: Tables) -> Iterator[Fault]:
     """Finds rows in tables that the source lacks. A dropped table may leave an empty copy."""
-    for name in sorted(found.keys() - set(map(rule.target_name, rule.tables(model)))):
+    for name in sorted(found.keys() - {rule.target_name(model, it) for it in rule.tables(model)}):
         if found[name]:
             yield Fault(Check.DATA, f"{name} is not in the source, and has {len(found[name])} rows")
 
@@ -124,7 +126,7 @@ class Due:
     altered: tuple[Row | None, ...] = ()
 
     def is_met_by(self, found: RowEvent) -> bool:
-        if found.operation != self.event.operation:
+        if (found.operation, found.old_key) != (self.event.operation, self.event.old_key):
             return False
         after = found.after or {}
         expected = self.event.after or {}
@@ -134,15 +136,33 @@ class Due:
 
 def due(rule: Rule, change: Change, is_optional: bool) -> Due | None:
     """Returns the event of a change. An update that leaves a filter stays an update, without its new row."""
+    table = rule.target_of(change)
+    if change.operation == "t":
+        return Due(RowEvent(table, "", "t", None), frozenset(), is_optional)
+
     before = rule.shape(change.table, change.columns, change.before)
     after = rule.shape(change.table, change.columns, change.after)
     if before is None and after is None:
         return None
-    operation = "d" if change.after is None else "c" if change.before is None else "u"
     unchanged = frozenset(name for name, _ in (before or {}).items() & (after or {}).items())
     # Also a row that enters the filter can lack a default that Oracle has only in its dictionary.
     unchanged |= unchanged_defaults(change) & (after or {}).keys()
-    return Due(RowEvent(rule.target_name(change.table), str(change.key), operation, after), unchanged, is_optional)
+
+    # The key of a row that fails the filter must not arrive.
+    old_key = (before or {}).get("id") or ""
+    key = (after or {}).get("id") or old_key
+    return Due(RowEvent(table, key, change.operation, after, "" if old_key == key else old_key), unchanged, is_optional)
+
+
+def split_key_changes(dues: Iterable[Due]) -> Iterator[Due]:
+    """Yields a delete and an insert for each key change, as Debezium's format has them."""
+    for each in dues:
+        event = each.event
+        if event.old_key:
+            yield Due(RowEvent(event.table, event.old_key, "d", None), frozenset(), each.is_optional)
+            yield replace(each, event=replace(event, operation="c", old_key=""))
+        else:
+            yield each
 
 
 def unchanged_defaults(change: Change) -> frozenset[str]:
@@ -166,7 +186,7 @@ def polled_dues(
     required: dict[tuple[str, str], int] = {}
     for change, is_optional in changes:
         operation = "d" if change.after is None else "u"
-        key_only = RowEvent(rule.target_name(change.table), str(change.key), operation, None)
+        key_only = RowEvent(rule.target_of(change), change.key, operation, None)
         row_key = key_only.table, key_only.key
         logged = due(rule, change, True)
         # The change that takes a row out of the filter can be overtaken by a later one, which must then arrive.
@@ -201,20 +221,57 @@ def as_polled(event: RowEvent) -> RowEvent:
 
 def event_faults(expected: Iterable[Due], found: Iterable[RowEvent]) -> list[Fault]:
     """Compares the events of each row in order. Returns one fault for each table that has wrong ones."""
-    rows: dict[tuple[str, str], tuple[list[Due], list[RowEvent]]] = defaultdict(lambda: ([], []))
-    for each in expected:
-        rows[each.event.table, each.event.key][0].append(each)
-    for event in found:
-        rows[event.table, event.key][1].append(event)
+    dues: dict[tuple[str, str], list[Due]] = defaultdict(list)
+    events: dict[tuple[str, str], list[RowEvent]] = defaultdict(list)
+    all_dues, all_events = list(expected), list(found)
+    rows = sorted({(it.table, it.key) for it in (*(each.event for each in all_dues), *all_events)})
+    for each in all_dues:
+        for row in rows_of(each.event, rows):
+            dues[row].append(each)
+    for event in all_events:
+        for row in rows_of(event, rows):
+            events[row].append(event)
 
     problems: dict[str, list[str]] = defaultdict(list)
-    for (table, key), (dues, events) in rows.items():
-        if not are_met(dues, events):
-            problems[table].append(f"{key} {event_difference(dues, events)}")
+    for row in rows:
+        if not are_met(dues[row], events[row]):
+            problems[row[0]].append(f"{row[1]} {event_difference(dues[row], events[row])}")
     return [
         Fault(Check.DATA, f"{table}: {len(wrong)} rows have wrong events, such as {wrong[0]}")
         for table, wrong in problems.items()
     ]
+
+
+def rows_of(event: RowEvent, rows: Sequence[tuple[str, str]]) -> list[tuple[str, str]]:
+    """Returns the tables and keys among whose events this one must keep its place."""
+    if event.operation == "t":
+        return [row for row in rows if row[0] == event.table]
+    return [(event.table, key) for key in (event.key, event.old_key) if key]
+
+
+def late_insert_faults(
+    rule: Rule, unpublished: Sequence[Change], later: Sequence[Change], found: Sequence[RowEvent]
+) -> list[Fault]:
+    """Compares a new table's late inserts with the rows that it had when it was published, after `unpublished`.
+
+    The table is read at an unknown time, so a row may have any later version, and be absent if one of those is.
+    """
+    versions: dict[str | None, list[Row | None]] = {}
+    for change in unpublished:
+        versions.pop((change.before or {}).get("id"), None)
+        if change.after:
+            versions[change.key] = [rule.shape(change.table, change.columns, change.after)]
+    for change in later:
+        if change.before and change.before["id"] in versions:
+            shaped = rule.shape(change.table, change.columns, change.after)
+            versions[change.key] = [*versions.pop(change.before["id"]), shaped]
+
+    wrong = [f"{it.key} is invented" for it in found if not any(it.after in row for row in versions.values())]
+    for key, row in versions.items():
+        count = sum(it.operation == "c" and it.after in row for it in found)
+        if count > 1 or (count == 0 and None not in row):
+            wrong.append(f"{key} has {count}")
+    return [Fault(Check.DATA, f"{len(wrong)} rows have wrong late inserts, such as {wrong[0]}")] if wrong else []
 
 
 def are_met(dues: Sequence[Due], events: Sequence[RowEvent]) -> bool:
@@ -232,4 +289,6 @@ def event_difference(dues: Sequence[Due], events: Sequence[RowEvent]) -> str:
     if found != expected:
         return f"with {' '.join(found) or 'none'} instead of {' '.join(expected) or 'none'}"
     each, event = next((each, event) for each, event in zip(dues, events, strict=True) if not each.is_met_by(event))
+    if event.old_key != each.event.old_key:
+        return f"with the old key {event.old_key or 'none'} instead of {each.event.old_key or 'none'}"
     return difference(event.after or {}, each.event.after or {})

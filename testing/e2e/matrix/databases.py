@@ -1,15 +1,15 @@
 """Runs the model's steps in PostgreSQL, MariaDB and MySQL."""
 
 from abc import ABC, abstractmethod
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from testing.e2e.matrix import model, servers
+from testing.e2e.matrix import model, servers, typed
 from testing.e2e.matrix.clock import wait_until
 from testing.e2e.matrix.model import Column, Definition, Model, Table, Write
-from testing.e2e.matrix.workload import CHUNK_ROWS, COLUMNS
+from testing.e2e.matrix.workload import CHUNK_ROWS, COLUMNS, KeyChanges
 from testing.support.gate import Gate
 
 DATABASE = "shop"
@@ -28,6 +28,9 @@ class Database(ABC):
     columns: tuple[Column, ...] = COLUMNS
     # Whether the source reads the present rows instead of a log. Its file must name each table.
     is_polled = False
+    key_changes = KeyChanges.WITH_VALUES
+    # The types of the columns of `typed.py`, for those that the source has.
+    other_types: Mapping[str, str] = {}
 
     def spell(self, name: str) -> str:
         """Returns the source's spelling of one of the model's names."""
@@ -35,6 +38,10 @@ class Database(ABC):
 
     def log_old_rows(self, table: str) -> None:  # noqa: B027
         """Lets a filter tell a row that starts to match from one that has matched before."""
+
+    def is_published(self, table: str) -> bool:
+        """Returns whether the source can read the changes that a table gets from now on."""
+        return True
 
     @abstractmethod
     def keys(self) -> dict[str, Any]:
@@ -61,7 +68,7 @@ class Database(ABC):
 
 
 def literal(value: str | None) -> str:
-    return "NULL" if value is None else f"'{value}'"
+    return "NULL" if value is None else "'" + value.replace("'", "''") + "'"
 
 
 class SqlDatabase(Database):
@@ -75,28 +82,36 @@ class SqlDatabase(Database):
 
     def row_statement(self, table: Table, step: Write) -> str:
         if step.values is None:
-            return f"DELETE FROM {step.table} WHERE id = {step.key}"
-        values = {table.column(it).name: literal(value) for it, value in step.values.items()}
+            return f"DELETE FROM {table.name} WHERE id = {step.key}"
+        values = {table.column(it).name: self.value(it, value) for it, value in step.values.items()}
         if step.key not in table.rows:
             return (
-                f"INSERT INTO {step.table} (id, {', '.join(values)}) VALUES ({step.key}, {', '.join(values.values())})"
+                f"INSERT INTO {table.name} (id, {', '.join(values)}) VALUES ({step.key}, {', '.join(values.values())})"
             )
+        if step.new_key:
+            values["id"] = str(step.new_key)
         assignments = ", ".join(f"{name} = {value}" for name, value in values.items())
-        return f"UPDATE {step.table} SET {assignments} WHERE id = {step.key}"
+        return f"UPDATE {table.name} SET {assignments} WHERE id = {step.key}"
+
+    def value(self, column: str, text: str | None) -> str:
+        return literal(text)
 
     def define(self, tables: Model, step: Definition) -> None:
         if isinstance(step, model.CreateTable):
             columns = ", ".join(map(self.column_definition, step.columns))
             self.run(f"CREATE TABLE {step.table} ({columns}, PRIMARY KEY (id))")
+        elif isinstance(step, model.AddCascade):
+            child, parent = tables.tables[step.table].name, tables.tables[step.parent].name
+            self.run(f"ALTER TABLE {child} ADD FOREIGN KEY (item) REFERENCES {parent} (id) ON DELETE CASCADE")
         else:
             self.run(self.alteration(tables.tables[step.table], step))
 
     def column_definition(self, column: Column) -> str:
         default = f" NOT NULL DEFAULT {literal(column.default)}" if column.default else ""
-        return f"{column.name} {column.type.value}{default}"
+        return f"{column.name} {self.other_types.get(column.id, column.type.value)}{default}"
 
     def alteration(self, table: Table, step: Definition) -> str:
-        alter = f"ALTER TABLE {step.table}"
+        alter = f"ALTER TABLE {table.name}"
         match step:
             case model.AddColumn(column=Column(repeats="") as added):
                 return f"{alter} ADD {self.column_definition(added)}"
@@ -107,23 +122,28 @@ class SqlDatabase(Database):
                 return f"{alter} RENAME COLUMN {table.column(step.column).name} TO {step.name}"
             case model.DropColumn():
                 return f"{alter} DROP COLUMN {table.column(step.column).name}"
-            case model.AddCascade():
-                return f"{alter} ADD FOREIGN KEY (item) REFERENCES {step.parent} (id) ON DELETE CASCADE"
+            case model.Truncate():
+                return f"TRUNCATE TABLE {table.name}"
+            case model.RenameTable():
+                return f"{alter} RENAME TO {step.name}"
         raise NotImplementedError(step)
 
 
 def copy_rows(table: Table, step: model.Rebuild) -> str:
     names = ", ".join(each.name for each in table.columns if not each.repeats)
-    return f"INSERT INTO {step.table}_new ({names}) SELECT {names} FROM {step.table} WHERE id > {step.above}"
+    return f"INSERT INTO {table.name}_new ({names}) SELECT {names} FROM {table.name} WHERE id > {step.above}"
 
 
 class Postgres(SqlDatabase):
     schema = "public"
+    begin = "SET TIME ZONE 'UTC'; BEGIN"
+    other_types = {name: it.postgres for name, it in typed.TYPED.items() if it.postgres}
 
     def __init__(self, stack: ExitStack, _: Path) -> None:
         self.server = servers.Postgres(stack)
         self.server.create_database(DATABASE)
         self.server.run(f"GRANT CREATE ON SCHEMA public TO {servers.OWNER}", DATABASE)
+        self.run(f"CREATE TYPE {typed.ENUM_TYPE} AS ENUM {typed.LABELS}")
         self.gate = self.server.gate
 
     def keys(self) -> dict[str, Any]:
@@ -139,8 +159,11 @@ class Postgres(SqlDatabase):
     def log_old_rows(self, table: str) -> None:
         self.run(f"ALTER TABLE {table} REPLICA IDENTITY FULL")
 
+    def is_published(self, table: str) -> bool:
+        return bool(self.run(f"SELECT pubname FROM pg_publication_tables WHERE tablename = '{table}'"))
+
     def alteration(self, table: Table, step: Definition) -> str:
-        name = step.table
+        name = table.name
         match step:
             case model.Retype():
                 column = table.column(step.column).name
@@ -167,6 +190,7 @@ class Postgres(SqlDatabase):
 
 class MySql(SqlDatabase):
     schema = DATABASE
+    other_types = {name: it.mysql for name, it in typed.TYPED.items() if it.mysql}
 
     def __init__(self, stack: ExitStack, _: Path, release: str = "") -> None:
         self.server = servers.MySql(stack, release)
@@ -179,8 +203,13 @@ class MySql(SqlDatabase):
     def run(self, sql: str) -> str:
         return self.server.run(sql, DATABASE)
 
+    def value(self, column: str, text: str | None) -> str:
+        if text and column == "a_binary":
+            return f"X'{text.removeprefix('\\x')}'"
+        return literal(text).replace("\\", "\\\\")
+
     def alteration(self, table: Table, step: Definition) -> str:
-        name = step.table
+        name = table.name
         match step:
             case model.Retype():
                 return f"ALTER TABLE {name} MODIFY {table.column(step.column).name} {step.type.value}"

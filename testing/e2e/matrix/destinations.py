@@ -13,7 +13,7 @@ from testing.e2e.iceberg.lake import Lake
 from testing.e2e.kafka_sink.bus import read_topic
 from testing.e2e.matrix import compare, documents, keyed, records
 from testing.e2e.matrix.compare import Check, Fault, RowEvent
-from testing.e2e.matrix.model import Row
+from testing.e2e.matrix.model import Change, Row
 from testing.e2e.matrix.servers import MySql, Postgres
 from testing.e2e.matrix.target import PIPELINE, QUICK_RETRIES, Allowance, Site, Target
 from testing.e2e.matrix.workload import CHUNK_ROWS
@@ -71,8 +71,8 @@ class IcebergCopy(Target):
         self.consent: dict[str, str] = {}
 
     def keys(self) -> dict[str, Any]:
-        source = self.site.database
-        partitions = f"iceberg.table.{source.schema}.{source.spell(self.rule.items)}.partition.by"
+        source, items = self.site.database, self.model.tables[self.rule.items].name
+        partitions = f"iceberg.table.{source.schema}.{source.spell(items)}.partition.by"
         settings = QUICK_RETRIES | {"iceberg.commit.interval.ms": 1500, partitions: source.spell("zone")}
         return {"url": self.lake.url(), "settings": settings | self.consent}
 
@@ -154,7 +154,7 @@ class KafkaTopics(Target):
         values = [json.loads(value) for value in latest.values() if value]
         member = {"debezium": "after", "simple": "row"}.get(self.format)
         rows = [value[member] for value in values] if member else values
-        return [records.as_text(row) for row in rows if row]
+        return [records.as_text(row, is_debezium=self.format == "debezium") for row in rows if row]
 
     def set_available(self, is_available: bool) -> None:
         if not is_available:
@@ -213,6 +213,8 @@ class CopyWebhook(Webhook):
 class EventTarget(Target):
     """A destination that must get each row's changes in order."""
 
+    splits_key_changes = False
+
     def __init__(self, site: Site) -> None:
         super().__init__(site)
         self.records: list[records.Record] = []
@@ -242,23 +244,45 @@ class EventTarget(Target):
 
         changes = []
         for index, change in enumerate(self.model.changes[self.first_possible :], self.first_possible):
-            has_gap = allowance.has_warned or not gaps.isdisjoint({"", self.rule.target_name(change.table)})
+            has_gap = allowance.has_warned or not gaps.isdisjoint({"", self.rule.target_of(change)})
             is_announced = allowance.is_log_lost and has_gap
             is_unlogged = allowance.are_cascades_unlogged and change.is_cascaded
             is_early = self.first_due is None or index < self.first_due
             if change.table in tables and (not self.event_keys() or self.rule.sends_event(change)):
                 changes.append((change, is_announced or is_unlogged or is_early))
 
-        names = {*map(self.rule.target_name, tables), *self.rule.waiting_tables(self.model)}
-        rows = [it for it in self.records if it.table in names and it.operation in records.ROW_OPERATIONS]
-        found = [RowEvent(it.table, it.key, it.operation, it.after) for it in rows]
+        names = {self.rule.target_name(self.model, it) for it in (*tables, *self.rule.waiting_tables(self.model))}
+        names |= {self.rule.target_of(change) for change, _ in changes}
+        arrived = [it for it in self.records if it.table in names and it.operation in records.DATA_OPERATIONS]
+        found = [RowEvent(it.table, it.key, it.operation, it.after, it.old_key) for it in arrived if not it.is_late]
+        late = [RowEvent(it.table, it.key, it.operation, it.after) for it in arrived if it.is_late]
         if self.site.database.is_polled:
             # A restart of the source can repeat the latest version of any row.
             earlier = {(it.table, it.key): it for it in self.model.changes[: self.first_possible]}
             possible = [*((it, True) for it in earlier.values()), *changes]
             dues = compare.polled_dues(self.model, self.rule, possible, [change for change, _ in changes])
-            return compare.event_faults(dues, compare.polled_events(found))
-        return compare.event_faults(filter(None, (compare.due(self.rule, *each) for each in changes)), found)
+            return compare.event_faults(dues, compare.polled_events(found + late))
+
+        # A new table was published at some time before the test saw that.
+        doubtful = [index for index, (change, _) in enumerate(changes) if not change.is_published]
+        attempts = (self.logged_faults(changes, doubtful[:count], found, late) for count in range(len(doubtful) + 1))
+        return min(attempts, key=len)
+
+    def logged_faults(
+        self,
+        changes: Sequence[tuple[Change, bool]],
+        unpublished: Sequence[int],
+        found: Sequence[RowEvent],
+        late: Sequence[RowEvent],
+    ) -> list[Fault]:
+        """Compares the events, assuming that the changes at the indexes `unpublished` never reached the source."""
+        logged = [each for index, each in enumerate(changes) if index not in unpublished]
+        dues = filter(None, (compare.due(self.rule, *each) for each in logged))
+        faults = compare.event_faults(compare.split_key_changes(dues) if self.splits_key_changes else dues, found)
+
+        earlier = [changes[index][0] for index in unpublished]
+        later = [change for change, _ in logged if change.table == self.rule.notes]
+        return faults + compare.late_insert_faults(self.rule, earlier, later, late)
 
 
 class EventWebhook(Webhook, EventTarget):
@@ -269,6 +293,8 @@ class EventWebhook(Webhook, EventTarget):
 
 
 class KafkaEvents(EventTarget, KafkaTopics):
+    splits_key_changes = True
+
     def __init__(self, site: Site) -> None:
         super().__init__(site)
         self.read_counts: dict[str, int] = {}
@@ -320,8 +346,8 @@ class Stream(Target):
         # A client may keep the rows of an unlogged cascade, but only while the stream reports their table as stale.
         for change in self.model.changes if allowance.are_cascades_unlogged else ():
             if change.is_cascaded and change.table in self.stale:
-                name = self.rule.target_name(change.table)
-                found[name] = [row for row in found.get(name, ()) if row["id"] != str(change.key)]
+                name = self.rule.target_of(change)
+                found[name] = [row for row in found.get(name, ()) if row["id"] != change.key]
         return self.table_faults(tables, found)
 
     def catch_up(self) -> None:

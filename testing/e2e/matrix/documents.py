@@ -66,7 +66,7 @@ class RedisDocuments(RedisCopy):
     def keys(self) -> dict[str, Any]:
         database = self.site.database
         column = database.spell(database.key_column if database.join_column == "id" else database.join_column)
-        items, parts = self.rule.items, self.rule.parts
+        items, parts = self.model.tables[self.rule.items].name, self.rule.parts
         documents = {items: {PARTS: {"many": parts, "by": column}}, parts: {PARENT: {"one": items, "by": column}}}
         return super().keys() | {"documents": documents}
 
@@ -78,7 +78,7 @@ class RedisDocuments(RedisCopy):
         join = Join(self.model, self.rule, database.join_column, has_text_keys=database.is_polled)
         faults = super().faults_of(strings, tables)
         for name in tables:
-            prefix = f"{self.rule.target_name(name)}:"
+            prefix = f"{self.rule.target_name(self.model, name)}:"
             documents = [json.loads(value) for key, value in strings.items() if key.lower().startswith(prefix)]
             faults += join.faults(name, documents)
         return faults

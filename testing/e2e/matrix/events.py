@@ -1,9 +1,10 @@
 """The events. Each works on a new pipeline, and after any of those that are listed before it."""
 
 import hashlib
+import itertools
 import shutil
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -18,7 +19,7 @@ from testing.e2e.matrix.pipeline import PREREQUISITE, CommandFailed, Pipeline
 from testing.e2e.matrix.rules import Rule
 from testing.e2e.matrix.sources import UNLOGGED_CASCADES
 from testing.e2e.matrix.target import PIPELINE
-from testing.e2e.matrix.workload import PARTS
+from testing.e2e.matrix.workload import ITEMS, PARTS, KeyChanges
 
 # Too long and too random for PostgreSQL to keep it in the row.
 LONG_VALUE = "".join(hashlib.sha256(bytes([number])).hexdigest() for number in range(100))
@@ -27,6 +28,7 @@ DELETED_IN_GAP = range(100, 230)
 # In seconds. The time that a source gets to notice a cancellation, in each attempt.
 CANCEL_PAUSES = (0.3, 1, 3, 10, 30, 90)
 WAITS = "for a review"
+STOPPED = "SHAPE_NOT_APPLICABLE"
 
 
 def first_copy(pipeline: Pipeline, _: Judge) -> None:
@@ -43,31 +45,61 @@ def alter(step: Callable[[str], model.Definition], pipeline: Pipeline, _: Judge)
         pipeline.define(step(rule.items))
 
 
-def alter_named_column(step: Callable[[str], model.Definition], pipeline: Pipeline, judge: Judge) -> None:
-    """Changes a column that concerns the rules. The rules must hold before the file is brought up to date."""
+def alter_named(step: Callable[[str], model.Definition], pipeline: Pipeline, judge: Judge) -> None:
+    """Changes a column or table that concerns the rules. The rules must hold before the file is brought up to date."""
     alter(step, pipeline, judge)
     pipeline.write_all_tables()
     judge.await_data()
     pipeline.apply()
 
 
-def add_column(added: model.Column, pipeline: Pipeline, judge: Judge) -> None:
-    for rule in pipeline.rules:
-        pipeline.define(model.AddColumn(rule.items, replace(added, is_held=rule.holds_new)))
-    if any(rule.holds_new for rule in pipeline.rules):
+def add_columns(added: Sequence[model.Column], pipeline: Pipeline, judge: Judge) -> None:
+    with pipeline.lock:
+        for rule, each in itertools.product(pipeline.rules, added):
+            pipeline.define(model.AddColumn(rule.items, replace(each, is_held=rule.holds_columns)))
+    if any(rule.holds_columns for rule in pipeline.rules):
         release(pipeline, judge)
 
 
+def add_typed_columns(pipeline: Pipeline, judge: Judge) -> None:
+    """Gives some rows every sample. Later events thus have the types in snapshots, too."""
+    add_columns([column(name, Type.OTHER) for name in pipeline.database.other_types], pipeline, judge)
+    for rule in pipeline.rules:
+        pipeline.write(
+            [Write(rule.items, key, pipeline.workload.values(rule, rule.items, True)) for key in PARTS[10:14]]
+        )
+
+
 def release(pipeline: Pipeline, judge: Judge) -> None:
-    """Checks that the new tables and columns wait, and applies the file."""
+    """Checks that the new tables and columns wait, and applies a file that lists them."""
     pipeline.write_all_tables()
-    wait_until("the status names what waits", lambda: any(WAITS in it.text for it in judge.concerns()), every=1)
+    await_concern(judge, WAITS)
     pipeline.write_all_tables()
     # A change during the release may arrive with or without the column, so the writes pause.
     with pipeline.lock:
         judge.await_data()
         pipeline.apply()
         judge.await_data()
+
+
+def await_concern(judge: Judge, words: str) -> None:
+    wait_until(f'the status has "{words}"', lambda: any(words in it.text for it in judge.concerns()), every=1)
+
+
+def reuse_column_name(pipeline: Pipeline, judge: Judge) -> None:
+    """Gives the name of the tested column to a new one. That stops a filtered table until the file is corrected."""
+    with pipeline.lock:
+        for rule in pipeline.rules:
+            pipeline.define(model.RenameColumn(rule.items, "region", "area"))
+            second = model.Column("region#2", "region", Type.SHORT, is_held=rule.holds_columns)
+            pipeline.define(model.AddColumn(rule.items, second))
+    pipeline.write_all_tables()
+    # A stream has no status of its own for this.
+    if any(it.rule.condition and "url" in it.keys() for it in pipeline.targets.values()):  # noqa: SIM118
+        await_concern(judge, STOPPED)
+    pipeline.write_all_tables()
+    judge.await_data(lambda rule: [rule.parts])
+    pipeline.apply()
 
 
 def widen(pipeline: Pipeline, _: Judge, name: str = "title") -> None:
@@ -81,12 +113,17 @@ def reject_widening(pipeline: Pipeline, judge: Judge) -> None:
     """A view keeps each PostgreSQL copy from widening a column. The other table must continue meanwhile."""
     copies = [it for it in pipeline.targets.values() if isinstance(it, SqlCopy) and it.engine == "postgres"]
     for copy in copies:
-        table = copy.rule.target_name(copy.rule.items)
+        table = copy.rule.target_name(pipeline.model, copy.rule.items)
         spelled = pipeline.database.spell(table) if table == copy.rule.items else table
         copy.run(f'CREATE VIEW report AS SELECT "{pipeline.database.spell("code")}" FROM {copy.schema}."{spelled}"')
-    widen(pipeline, judge, "code")
+    # A table that shares a transaction with a stopped one waits too.
+    with pipeline.lock:
+        widen(pipeline, judge, "code")
+        for rule in pipeline.rules:
+            pipeline.write(pipeline.workload.transaction(rule, rule.items))
+            pipeline.write(pipeline.workload.transaction(rule, rule.parts))
+        judge.await_data(lambda rule: [rule.parts])
     pipeline.write_all_tables()
-    judge.await_data(lambda rule: [rule.parts])
     for copy in copies:
         copy.run("DROP VIEW report")
 
@@ -97,7 +134,12 @@ def add_table(pipeline: Pipeline, judge: Judge) -> None:
             pipeline.define(model.CreateTable(rule.notes, pipeline.database.columns))
             if rule.is_for_all_tables:
                 pipeline.database.log_old_rows(rule.notes)
+            pipeline.model.tables[rule.notes].is_published = pipeline.database.is_published(rule.notes)
             pipeline.write(pipeline.workload.fill(rule, rule.notes, PARTS))
+    for rule in pipeline.rules:
+        wait_until("the table is published", partial(pipeline.database.is_published, rule.notes), every=0.5)
+        with pipeline.lock:
+            pipeline.model.tables[rule.notes].is_published = True
     if pipeline.database.is_polled:
         # The polls of a table begin with its snapshot, which can follow the command.
         with pipeline.lock:
@@ -112,12 +154,26 @@ def rebuild(pipeline: Pipeline, _: Judge) -> None:
         pipeline.define(model.Rebuild(rule.items, above=3))
 
 
+def truncate(pipeline: Pipeline, _: Judge) -> None:
+    for rule in pipeline.rules:
+        with pipeline.lock:
+            pipeline.define(model.Truncate(rule.items))
+            # The first ten keys do not return, and neither do those of the continuous writes.
+            pipeline.write(pipeline.workload.fill(rule, rule.items, ITEMS[10:]))
+
+
+def rename_table(table: str) -> model.RenameTable:
+    return model.RenameTable(table, table.replace("_items", "_wares"))
+
+
 def keep_long_value(pipeline: Pipeline, judge: Judge) -> None:
-    add_column(column("body", Type.LONG), pipeline, judge)
+    add_columns([column("body", Type.LONG)], pipeline, judge)
     for rule in pipeline.rules:
         # Row 25 enters the filter with its long value unchanged.
-        pipeline.write([Write(rule.items, key, {"body": LONG_VALUE}) for key in (24, 25)])
+        pipeline.write([Write(rule.items, key, {"body": LONG_VALUE}) for key in (23, 24, 25)])
         pipeline.write([Write(rule.items, key, pipeline.workload.values(rule, rule.items, True)) for key in (24, 25)])
+        if pipeline.database.key_changes is not KeyChanges.NEVER:
+            pipeline.write([Write(rule.items, 23, {}, new_key=27)])
 
 
 def cancel_snapshots(pipeline: Pipeline, judge: Judge) -> None:
@@ -245,7 +301,6 @@ class Event:
 
 
 INCOMPLETE = "incomplete tables"
-UNREVIEWED = "although its table has masks"
 AFTER_A_GAP = ("were lost", "instead of removing", INCOMPLETE)
 LOST_POSITION = ("PG_SLOT_LOST", "MYSQL_LOG_PURGED", "SQLSERVER_CHANGES_CLEANED", "CDC-2001", "CDC-2002")
 
@@ -253,16 +308,11 @@ FIRST_COPY = Event("first-copy", "The pipeline starts", first_copy)
 EVENTS = (
     FIRST_COPY,
     Event("late-destination", "A destination is added later", add_destinations),
-    Event(
-        "add-column",
-        "A column with a default is added",
-        partial(add_column, column("state", default="new")),
-        causes=(UNREVIEWED,),
-    ),
+    Event("add-column", "A column with a default is added", partial(add_columns, [column("state", default="new")])),
     Event(
         "add-generated-column",
         "A generated column is added",
-        partial(alter_named_column, partial(model.AddColumn, column=column("echo", repeats="secret"))),
+        partial(alter_named, partial(model.AddColumn, column=column("echo", repeats="secret"))),
     ),
     Event("widen-column", "A column is widened", widen),
     Event(
@@ -285,26 +335,29 @@ EVENTS = (
     Event(
         "rename-column",
         "A column is renamed",
-        partial(alter_named_column, partial(model.RenameColumn, column="title", name="heading")),
+        partial(alter_named, partial(model.RenameColumn, column="title", name="heading")),
     ),
     Event(
         "rename-hidden-column",
         "A hidden column is renamed",
-        partial(alter_named_column, partial(model.RenameColumn, column="pin", name="tan")),
+        partial(alter_named, partial(model.RenameColumn, column="pin", name="tan")),
     ),
-    Event("drop-column", "A column is dropped", partial(alter_named_column, partial(model.DropColumn, column="spare"))),
+    Event("drop-column", "A column is dropped", partial(alter_named, partial(model.DropColumn, column="spare"))),
     Event(
         "drop-hidden-column",
         "A hidden column is dropped",
-        partial(alter_named_column, partial(model.DropColumn, column="pin")),
+        partial(alter_named, partial(model.DropColumn, column="pin")),
     ),
-    Event("add-table", "A table is added", add_table, loses_changes=True),
+    Event("reused-column-name", "A new column takes the name of a tested one", reuse_column_name),
+    Event("typed-columns", "Columns of many types are added", add_typed_columns),
+    Event("add-table", "A table is added", add_table),
+    Event("truncate", "A table is truncated", truncate),
     Event("rebuild-table", "A table is rebuilt and swapped", rebuild, loses_changes=True),
     Event(
         "unchanged-long-value",
         "An update leaves a long value unchanged",
         keep_long_value,
-        causes=("REPLICA IDENTITY", "without its unchanged values", INCOMPLETE, UNREVIEWED),
+        causes=("REPLICA IDENTITY", "without its unchanged values", INCOMPLETE),
     ),
     Event("cancelled-snapshot", "A snapshot is cancelled", cancel_snapshots, causes=("stale", INCOMPLETE)),
     # A lake's outage looks like a wrong path, which the sink does not retry.
@@ -320,10 +373,10 @@ EVENTS = (
         "lost-data-folder",
         "Highwater's data folder is lost",
         lose_data_folder,
-        # The folder had the acknowledgements, and the columns are still sent without a review.
-        causes=(*AFTER_A_GAP, UNREVIEWED),
+        causes=AFTER_A_GAP,
         loses_changes=True,
     ),
+    Event("rename-table", "A table is renamed", partial(alter_named, rename_table)),
     # It is the last event, because its foreign keys stay.
     Event(
         "cascade",

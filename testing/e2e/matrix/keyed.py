@@ -89,14 +89,12 @@ class RedisInvalidation(RedisTarget):
         self.store(self.neighbours)
 
     def keys(self) -> dict[str, Any]:
-        templates = {self.rule.target_name(table): f"{table}:{{key}}" for table in self.existing_tables()}
+        tables = self.rule.existing_tables(self.model)
+        templates = {self.rule.target_name(self.model, table): f"{table}:{{key}}" for table in tables}
         return super().keys() | {"mode": "invalidate", "keys": templates}
 
-    def existing_tables(self) -> list[str]:
-        return self.rule.tables(self.model) + self.rule.waiting_tables(self.model)
-
     def note_start(self) -> None:
-        self.cached_tables = self.existing_tables()
+        self.cached_tables = self.rule.existing_tables(self.model)
 
     def store(self, strings: dict[str, str]) -> None:
         words = [word for pair in strings.items() for word in pair]
@@ -149,4 +147,7 @@ class MeilisearchCopy(SearchCopy):
 
 
 def without_bookkeeping(document: dict[str, Any]) -> Row:
-    return records.as_text({name: value for name, value in document.items() if not name.startswith("_highwater_")})
+    exact = {name: json.loads(text, parse_float=str) for name, text in document.get("_highwater_exact", {}).items()}
+    return records.as_text(
+        {name: value for name, value in (document | exact).items() if not name.startswith("_highwater_")}
+    )

@@ -25,7 +25,9 @@ The cases have never all run on one build. In the tables, *yes* means that the t
 
 Highwater's logins to PostgreSQL, MariaDB and MySQL are no superusers.
 
-SQL Server, Oracle and ServiceNow are simulated. The columns are integers and text. See also the [limits](limits.md).
+SQL Server, Oracle and ServiceNow are simulated. Their columns are integers and text. For the other
+sources, an event adds numbers, booleans, dates and times, UUIDs, JSON, binary values, enums, and arrays or sets.
+The writes change keys in every source but ServiceNow. See also the [limits](limits.md).
 
 ## Sources and destinations
 

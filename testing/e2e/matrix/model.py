@@ -15,6 +15,8 @@ class Type(Enum):
     SHORT = f"varchar({SHORT_LENGTH})"
     WIDE = f"varchar({WIDE_LENGTH})"
     LONG = "text"
+    # `typed.py` has the type in each dialect.
+    OTHER = "other"
 
 
 @dataclass(frozen=True)
@@ -27,7 +29,7 @@ class Column:
     # The id of the column whose value this generated column repeats.
     repeats: str = ""
     default: str | None = None
-    # Whether `new: hold` keeps its values back until the file is applied.
+    # Whether its values are kept back until a file lists it as reviewed.
     is_held: bool = False
 
 
@@ -37,11 +39,12 @@ def column(name: str, kind: Type = Type.SHORT, repeats: str = "", default: str |
 
 @dataclass(frozen=True)
 class Write:
-    """Inserts a row, updates some of its values, or without `values` deletes it."""
+    """Inserts a row, updates some of its values and perhaps its key, or without `values` deletes it."""
 
     table: str
     key: int
     values: Row | None
+    new_key: int | None = None
 
 
 @dataclass(frozen=True)
@@ -87,6 +90,17 @@ class Rebuild:
 
 
 @dataclass(frozen=True)
+class Truncate:
+    table: str
+
+
+@dataclass(frozen=True)
+class RenameTable:
+    table: str
+    name: str
+
+
+@dataclass(frozen=True)
 class AddCascade:
     """Makes the column `item` a foreign key with ON DELETE CASCADE."""
 
@@ -94,25 +108,41 @@ class AddCascade:
     parent: str
 
 
-Definition = CreateTable | AddColumn | Retype | RenameColumn | DropColumn | Rebuild | AddCascade
+Definition = (
+    CreateTable | AddColumn | Retype | RenameColumn | DropColumn | Rebuild | Truncate | RenameTable | AddCascade
+)
 
 
 @dataclass(frozen=True)
 class Change:
-    """A committed change of a row, and the columns that its table had."""
+    """A committed change of a row, and the name and columns that its table had. A truncate has neither row."""
 
     table: str
-    key: int
+    table_name: str
     before: Row | None
     after: Row | None
     columns: tuple[Column, ...]
     is_cascaded: bool = False
     # Whether the file had not been applied since the table was created.
     is_of_new_table: bool = False
+    # Whether the test had seen the table in the source's publication.
+    is_published: bool = True
+
+    @property
+    def key(self) -> str:
+        """The row's key after the change, or before a delete."""
+        return (self.after or self.before or {}).get("id") or ""
+
+    @property
+    def operation(self) -> str:
+        if self.after is None:
+            return "d" if self.before else "t"
+        return "u" if self.before else "c"
 
 
 @dataclass
 class Table:
+    name: str
     columns: tuple[Column, ...]
     rows: dict[int, Row] = field(default_factory=dict)
     # For each row, the table's columns since its last change. A topic's record may still have any of them.
@@ -120,6 +150,7 @@ class Table:
     parent: str = ""
     # Whether it was created after the file was last applied.
     is_new: bool = True
+    is_published: bool = True
 
     def column(self, column_id: str) -> Column:
         return next(each for each in self.columns if each.id == column_id)
@@ -133,6 +164,7 @@ class Table:
 
 @dataclass
 class Model:
+    # By their first names. Steps and rules use those, so they survive a rename.
     tables: dict[str, Table] = field(default_factory=dict)
     changes: list[Change] = field(default_factory=list)
 
@@ -141,19 +173,20 @@ class Model:
         before = table.rows.pop(step.key, None)
         after = None
         if step.values is not None:
-            after = (
-                {each.id: each.default for each in table.columns} | (before or {}) | step.values | {"id": str(step.key)}
-            )
+            key = step.new_key or step.key
+            after = {each.id: each.default for each in table.columns} | (before or {}) | step.values | {"id": str(key)}
             after |= {each.id: after[each.repeats] for each in table.columns if each.repeats}
-            table.rows[step.key] = after
-            table.layouts[step.key] = [table.columns]
-        self.changes.append(Change(step.table, step.key, before, after, table.columns, is_cascaded, table.is_new))
+            table.rows[key] = after
+            table.layouts[key] = [table.columns]
+        self.changes.append(
+            Change(step.table, table.name, before, after, table.columns, is_cascaded, table.is_new, table.is_published)
+        )
 
         if after is None:
             self._cascade(step)
 
     def review(self) -> None:
-        """Notes that a file is applied, which releases the new tables and columns."""
+        """Notes that a file is applied that lists the new tables and columns."""
         for table in self.tables.values():
             table.is_new = False
             for old in [each for each in table.columns if each.is_held]:
@@ -175,7 +208,7 @@ class Model:
 
     def define(self, step: Definition) -> None:
         if isinstance(step, CreateTable):
-            self.tables[step.table] = Table(step.columns)
+            self.tables[step.table] = Table(step.table, step.columns)
             return
 
         table = self.tables[step.table]
@@ -198,5 +231,10 @@ class Model:
                 table.alter(table.column(step.column), None)
             case Rebuild():
                 table.rows = {key: row for key, row in table.rows.items() if key > step.above}
+            case Truncate():
+                table.rows = {}
+                self.changes.append(Change(step.table, table.name, None, None, table.columns))
+            case RenameTable():
+                table.name = step.name
             case AddCascade():
                 table.parent = step.parent

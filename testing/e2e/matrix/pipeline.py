@@ -48,7 +48,7 @@ class Pipeline:
         self.file = folder / f"{PIPELINE}.yaml"
 
         self.model = Model()
-        self.workload = Workload(self.model)
+        self.workload = Workload(self.model, self.database.key_changes)
         # Keeps the model and the source in step. Whoever holds it also pauses the continuous writes.
         self.lock = threading.RLock()
         self.routes = {(destination.name, rule.name): (destination, rule) for destination, rule in routes}
@@ -150,7 +150,7 @@ class Pipeline:
 
     def write_all_tables(self) -> None:
         with self.lock:
-            tables = [(rule, table) for rule in self.rules for table in rule.tables(self.model)]
+            tables = [(rule, table) for rule in self.rules for table in rule.existing_tables(self.model)]
             filled = [(rule, table) for rule, table in tables if self.model.tables[table].rows]
             self.write([step for rule, table in filled for step in self.workload.transaction(rule, table)])
 

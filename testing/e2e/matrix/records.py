@@ -3,13 +3,14 @@
 import json
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
+from testing.e2e.matrix import typed
 from testing.e2e.matrix.compare import UNCHANGED, Tables
 from testing.e2e.matrix.model import Row
 
-ROW_OPERATIONS = ("r", "c", "u", "d")
+DATA_OPERATIONS = ("r", "c", "u", "d", "t")
 STREAM_OPERATIONS = {"INSERT": "c", "UPDATE": "u", "DELETE": "d", "TRUNCATE": "t"}
 
 # ServiceNow adds these fields to every table, and names the key `sys_id`.
@@ -17,9 +18,9 @@ SYSTEM_FIELDS = ("sys_created_on", "sys_created_by", "sys_updated_on", "sys_upda
 MODEL_NAMES = {"sys_id": "id"}
 
 
-def as_text(values: Mapping[str, object], unchanged: Iterable[str] = ()) -> Row:
+def as_text(values: Mapping[str, object], unchanged: Iterable[str] = (), is_debezium: bool = False) -> Row:
     """Returns a row with the model's names, and its values as text."""
-    row = {name.lower(): None if value is None else str(value) for name, value in values.items()}
+    row = {name.lower(): typed.as_text(name, value, is_debezium) for name, value in values.items()}
     row |= {name.lower(): UNCHANGED for name in unchanged}
     return {MODEL_NAMES.get(name, name): value for name, value in row.items() if name not in SYSTEM_FIELDS}
 
@@ -33,20 +34,26 @@ class Record:
     key: str = ""
     after: Row | None = None
     actions: tuple[Any, ...] = ()
+    # The key that an update has replaced.
+    old_key: str = ""
+    is_late: bool = False
 
 
 def from_webhook(posted: Any) -> Record:
     value = posted["value"]
-    states = json.loads(posted.get("headers", {}).get("hw.states", "{}"))
     table = (value.get("source") or {}).get("table") or ""
-    return _record(value["op"], table, value, states.get("unchanged", ()))
+    return _from_envelope(table, value, posted.get("headers", {}), is_debezium=False)
 
 
 def from_topic(table: str, read: Any) -> Record:
     """Parses a record in Debezium's format, as kcat prints it."""
-    value = json.loads(read["payload"])
     headers = dict(zip(read["headers"][::2], read["headers"][1::2], strict=True))
-    return _record(value["op"], table, value, json.loads(headers.get("hw.states", "{}")).get("unchanged", ()))
+    return _from_envelope(table, json.loads(read["payload"]), headers, is_debezium=True)
+
+
+def _from_envelope(table: str, value: Any, headers: Mapping[str, str], is_debezium: bool) -> Record:
+    unchanged = json.loads(headers.get("hw.states", "{}")).get("unchanged", ())
+    return replace(_record(value["op"], table, value, unchanged, is_debezium), is_late="hw.late" in headers)
 
 
 def from_stream(sent: Any) -> Record:
@@ -54,13 +61,14 @@ def from_stream(sent: Any) -> Record:
     return _record(operation, sent.get("qual_table", "").rpartition(".")[2], sent, sent.get("unchanged", ()))
 
 
-def _record(operation: str, table: str, body: Any, unchanged: Iterable[str]) -> Record:
-    after = as_text(body["after"], unchanged) if body.get("after") else None
-    key = (after or as_text(body.get("before") or {})).get("id") or ""
+def _record(operation: str, table: str, body: Any, unchanged: Iterable[str], is_debezium: bool = False) -> Record:
+    after = as_text(body["after"], unchanged, is_debezium) if body.get("after") else None
+    old_key = as_text(body.get("before") or {}).get("id") or ""
+    key = (after or {}).get("id") or old_key
     change = body.get("schema_change") or {}
     # The name of a displaced table already means another one.
     actions = () if change.get("is_displaced") else change.get("actions", ())
-    return Record(operation, table.lower(), key, after, tuple(actions))
+    return Record(operation, table.lower(), key, after, tuple(actions), "" if old_key == key else old_key)
 
 
 class Replica:
@@ -93,7 +101,7 @@ class Replica:
                     self._alter(record.table, action)
             case "r" | "c" | "u" | "d":
                 self.unconfirmed[record.table].discard(record.key)
-                old = rows.pop(record.key, {})
+                old = rows.pop(record.old_key or record.key, {})
                 if record.after:
                     # An update leaves the values alone that it lacks or declares as unchanged.
                     kept = old if record.operation == "u" else {}

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from testing.e2e.matrix.model import SHORT_LENGTH, Change, Column, Model, Row, Type
+from testing.e2e.matrix.model import SHORT_LENGTH, Change, Column, Model, Row, Table, Type
 
 # Every value that must not arrive has this text.
 HIDDEN = "HIDDEN"
@@ -24,7 +24,7 @@ SELECTED_REGION = "eu"
 
 @dataclass(frozen=True)
 class Rule:
-    """Columns are given by id. A rule names the two first tables, and not the one that is added later."""
+    """Tables and columns are given by id. A rule names the two first tables, and not the one that is added later."""
 
     name: str
     title: str
@@ -58,22 +58,36 @@ class Rule:
         return f"{self.name}_notes"
 
     @property
+    def holds_columns(self) -> bool:
+        """Whether a later column waits for a review."""
+        return self.holds_new or bool(self.masks)
+
+    @property
     def marker(self) -> str:
         """The word in each value that the rule hides. A gate counts it, because it is between << and >>."""
         return f"{HIDDEN}_{self.name}"
 
     def tables(self, model: Model) -> list[str]:
         """Returns the tables that the destination must get."""
-        names = (self.items, self.parts, self.notes)
-        return [name for name in names if name in model.tables and name not in self.waiting_tables(model)]
+        return [name for name in self.existing_tables(model) if name not in self.waiting_tables(model)]
+
+    def existing_tables(self, model: Model) -> list[str]:
+        return [name for name in (self.items, self.parts, self.notes) if name in model.tables]
 
     def waiting_tables(self, model: Model) -> list[str]:
         """A later table waits for a review, because it has the columns that the rule masks or tests."""
         is_new = self.notes in model.tables and model.tables[self.notes].is_new
         return [self.notes] if is_new and (self.masks or self.condition) else []
 
-    def target_name(self, table: str) -> str:
-        return f"{self.name}_goods" if self.renames and table == self.items else table
+    def target_name(self, model: Model, table: str) -> str:
+        return self._renamed(table) or model.tables[table].name
+
+    def target_of(self, change: Change) -> str:
+        """Returns the table's name in the event of a change."""
+        return self._renamed(change.table) or change.table_name
+
+    def _renamed(self, table: str) -> str:
+        return f"{self.name}_goods" if self.renames and table == self.items else ""
 
     def selects(self, table: str, row: Row) -> bool:
         is_filtered = self.condition and (self.is_for_all_tables or table != self.notes)
@@ -103,8 +117,11 @@ class Rule:
 
     def _unsent(self, model: Model) -> list[str]:
         """Returns TABLE.COLUMN for each column that the destination must not get."""
-        tables = {name: model.tables[name] for name in (self.items, self.parts)}
-        return [f"{name}.{it.name}" for name, table in tables.items() for it in table.columns if not self._sends(it)]
+        tables = self._first_tables(model)
+        return [f"{table.name}.{it.name}" for table in tables for it in table.columns if not self._sends(it)]
+
+    def _first_tables(self, model: Model) -> list[Table]:
+        return [model.tables[self.items], model.tables[self.parts]]
 
     def _masked(self, column: Column, value: str | None) -> str | None:
         if value is None or column.is_held:
@@ -129,12 +146,14 @@ class Rule:
     def keys(self, model: Model, key_column: str = "id") -> dict[str, Any]:
         """Returns the keys of a destination in the pipeline file, with the present names."""
         keys: dict[str, Any] = {"tables": [f"{self.name}_*"]}
+        items = model.tables[self.items]
         if self.condition:
-            keys["where"] = dict.fromkeys(
-                ("*",) if self.is_for_all_tables else (self.items, self.parts), self.condition
-            )
+            keys["where"] = self._conditions(model)
         if self.holds_new:
             keys["new"] = "hold"
+        held = [f"{items.name}.{it.id}" for it in items.columns if it.is_held]
+        if reviewed := self.waiting_tables(model) + held:
+            keys["reviewed"] = reviewed
         if self.masks:
             masks = {it: {"template": mask} if mask == TEMPLATE else mask for it, mask in self.masks.items()}
             keys["mask"] = {name: masks[it] for name, it in self._named(model, self.masks).items()}
@@ -143,13 +162,20 @@ class Rule:
                 keys["exclude_columns"] = generated
         if self.listed:
             keys["columns"] = {
-                table: [key_column, *(it.name for it in model.tables[table].columns[1:] if it.id in self.listed)]
-                for table in (self.items, self.parts)
+                table.name: [key_column, *(it.name for it in table.columns[1:] if it.id in self.listed)]
+                for table in self._first_tables(model)
             }
         if self.renames:
             keys["rename"] = {name: self.renames[it] for name, it in self._named(model, self.renames).items()}
-            keys["rename"][self.items] = self.target_name(self.items)
+            keys["rename"][items.name] = self._renamed(self.items)
         return keys
+
+    def _conditions(self, model: Model) -> dict[str, str]:
+        tables = self._first_tables(model)
+        own = {table.name: self.condition.replace("region", table.column("region").name) for table in tables}
+        if not self.is_for_all_tables:
+            return own
+        return {"*": self.condition} | {name: it for name, it in own.items() if it != self.condition}
 
     def event_keys(self) -> dict[str, Any]:
         """Returns the further keys of a destination of events."""
@@ -162,8 +188,8 @@ class Rule:
 
     def _named(self, model: Model, ids: Iterable[str]) -> dict[str, str]:
         """Returns those of the ids that still exist, by TABLE.COLUMN."""
-        tables = {name: model.tables[name] for name in (self.items, self.parts)}
-        return {f"{name}.{it.name}": it.id for name, table in tables.items() for it in table.columns if it.id in ids}
+        tables = self._first_tables(model)
+        return {f"{table.name}.{it.name}": it.id for table in tables for it in table.columns if it.id in ids}
 
 
 RULES = (

@@ -56,7 +56,7 @@ class MySql:
         self.run(f"CREATE DATABASE {name}")
 
     def run(self, sql: str, database: str = "") -> str:
-        return self.server.run(sql, database)
+        return self.server.run(f"SET NAMES utf8mb4, time_zone = '+00:00'; {sql}", database)
 
     def url(self, database: str) -> str:
         return f"mysql://{USER}:{PASSWORD}@127.0.0.1:{self.gate.port}/{database}?ssl-mode=disabled"

@@ -10,7 +10,7 @@ from typing import Any
 from testing.e2e.matrix import model
 from testing.e2e.matrix.databases import DATABASE, Database, SqlDatabase, copy_rows
 from testing.e2e.matrix.model import Definition, Model, Row, Table, Write
-from testing.e2e.matrix.workload import CHUNK_ROWS, COLUMNS
+from testing.e2e.matrix.workload import CHUNK_ROWS, COLUMNS, KeyChanges
 from testing.e2e.migrations.oracle import SimulatedOracle
 from testing.support import servicenow_instance
 from testing.support.sqlserver_database import CAPTURE, CAPTURE_PASSWORD, Double
@@ -53,7 +53,9 @@ class SqlServer(SqlDatabase):
 
     def alteration(self, table: Table, step: Definition) -> str:
         if isinstance(step, model.Retype):
-            return f"ALTER TABLE {step.table} ALTER COLUMN {table.column(step.column).name} {step.type.value}"
+            return f"ALTER TABLE {table.name} ALTER COLUMN {table.column(step.column).name} {step.type.value}"
+        if isinstance(step, model.RenameTable):
+            return f"EXEC sp_rename '{table.name}', '{step.name}'"
         return super().alteration(table, step)
 
     def rebuild(self, table: Table, step: model.Rebuild) -> None:
@@ -82,6 +84,7 @@ class Oracle(Database):
 
     schema = "SHOP"
     join_column = "id"
+    key_changes = KeyChanges.ALONE
 
     def __init__(self, stack: ExitStack, _: Path) -> None:
         self.simulator = stack.enter_context(closing(SimulatedOracle()))
@@ -101,9 +104,11 @@ class Oracle(Database):
             self.simulator.run(";".join(self.row_command(tables.tables[step.table], step) for step in steps))
 
     def row_command(self, table: Table, step: Write) -> str:
-        name = step.table.upper()
+        name = table.name.upper()
         if step.values is None:
             return f"delete {name} {step.key}"
+        if step.new_key:
+            return f"rekey {name} {step.key} {step.new_key}"
         if step.key in table.rows:
             return f"update {name} {step.key} {cells(table, step.values)}"
         defaults: Row = {each.id: each.default for each in table.columns if each.default}
@@ -116,11 +121,11 @@ class Oracle(Database):
         self.simulator.run("settle")
 
     def definition_commands(self, tables: Model, step: Definition) -> list[str]:
-        name = step.table.upper()
         if isinstance(step, model.CreateTable):
-            return [f"create {name} {' '.join(each.name.upper() for each in step.columns[1:])}"]
+            return [f"create {step.table.upper()} {' '.join(each.name.upper() for each in step.columns[1:])}"]
 
         table = tables.tables[step.table]
+        name = table.name.upper()
         match step:
             case model.AddColumn(column=added):
                 return [f"alter {name} add_column {added.name.upper()} {added.default or ''}"]
@@ -130,6 +135,10 @@ class Oracle(Database):
                 return [f"alter {name} rename_column {table.column(step.column).name.upper()} {step.name.upper()}"]
             case model.DropColumn():
                 return [f"alter {name} drop_column {table.column(step.column).name.upper()}"]
+            case model.Truncate():
+                return [f"alter {name} truncate"]
+            case model.RenameTable():
+                return [f"alter {name} rename {step.name.upper()}"]
             case model.Rebuild():
                 kept = (row for key, row in table.rows.items() if key > step.above)
                 return [
@@ -153,6 +162,7 @@ class ServiceNow(Database):
     join_column = "id"
     columns = tuple(replace(it, type=model.Type.LONG) if it.type is model.Type.SHORT else it for it in COLUMNS)
     is_polled = True
+    key_changes = KeyChanges.NEVER
 
     def __init__(self, stack: ExitStack, _: Path) -> None:
         untyped: Any = servicenow_instance

@@ -31,6 +31,7 @@ class Source:
 
 
 UNLOGGED_CASCADES = "MYSQL_CASCADE_NOT_LOGGED"
+ONLY_TWO_DIALECTS = "the test declares these types only for PostgreSQL and MySQL"
 
 SOURCES = (
     Source(
@@ -49,6 +50,9 @@ SOURCES = (
             "add-generated-column": "change tables have no values of a computed column",
             "rename-column": "SQL Server does not rename a captured column",
             "rename-hidden-column": "SQL Server does not rename a captured column",
+            "reused-column-name": "SQL Server does not rename a captured column",
+            "typed-columns": ONLY_TWO_DIALECTS,
+            "truncate": "SQL Server does not truncate a captured table",
             "cancelled-snapshot": "the source has no setting for the size of a chunk",
             "cascade": "the simulator does not enforce foreign keys",
         },
@@ -61,6 +65,7 @@ SOURCES = (
             "add-generated-column": "redo has no values of a virtual column",
             "retype-column": "Oracle changes the type of an empty column only",
             "retype-partitioning-column": "Oracle changes the type of an empty column only",
+            "typed-columns": ONLY_TWO_DIALECTS,
             "unchanged-long-value": "the simulator cannot add a large object to a table",
             "cancelled-snapshot": "the simulator has no gate",
             "cascade": "the simulator does not cascade deletes",
@@ -73,6 +78,7 @@ SOURCES = (
             "rename-hidden-column",
             "drop-column",
             "drop-hidden-column",
+            "reused-column-name",
         ),
         # A change that is mined after later DDL lacks a default that only the dictionary has. A filter cannot
         # insert such a row.
@@ -92,7 +98,11 @@ SOURCES = (
             "retype-partitioning-column": "the column of a text field never changes its type",
             "rename-column": "a field cannot be renamed",
             "rename-hidden-column": "a field cannot be renamed",
+            "reused-column-name": "a field cannot be renamed",
+            "typed-columns": ONLY_TWO_DIALECTS,
+            "truncate": "the API only deletes single records",
             "rebuild-table": "a table cannot be renamed",
+            "rename-table": "a table cannot be renamed",
             "cancelled-snapshot": "the test cannot hold a compressed response at a row",
             "gap": "there is no log to lose",
             "cascade": "the simulator does not cascade deletes",

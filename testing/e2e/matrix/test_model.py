@@ -5,7 +5,7 @@
 import unittest
 from dataclasses import replace
 
-from testing.e2e.matrix import cells, compare, manual, model
+from testing.e2e.matrix import cells, compare, manual, model, typed
 from testing.e2e.matrix.compare import UNCHANGED, Check, RowEvent
 from testing.e2e.matrix.destinations import DESTINATIONS
 from testing.e2e.matrix.documents import Join
@@ -52,6 +52,13 @@ class Steps(unittest.TestCase):
         self.assertEqual(self.items.rows[7]["code"], "7")
         self.assertEqual(len(self.model.changes), count)
 
+    def test_a_transaction_moves_a_row_to_another_key(self):
+        [move] = [step for step in Workload(self.model).transaction(NONE, NONE.items) if step.new_key]
+        code = self.items.rows[move.key]["code"]
+        self.model.write(move)
+        self.assertNotIn(move.key, self.items.rows)
+        self.assertEqual(self.items.rows[move.new_key]["code"], code)
+
     def test_a_delete_cascades_only_under_a_foreign_key(self):
         self.model.write(Write(NONE.items, 1, None))
         self.model.define(model.AddCascade(NONE.parts, NONE.items))
@@ -84,6 +91,14 @@ class Rules(unittest.TestCase):
         self.assertEqual(row["tan"], "redacted")
         self.assertNotIn("echo", row)
         self.assertEqual(MASK.keys(tables)["mask"]["mask_items.tan"], "redacted")
+
+    def test_the_file_has_the_present_names_of_tables_and_tested_columns(self):
+        tables = filled(WHERE).model
+        tables.define(model.RenameTable(WHERE.items, "where_wares"))
+        tables.define(model.RenameColumn(WHERE.items, "region", "area"))
+        self.assertEqual(WHERE.keys(tables)["where"], {"where_wares": "area = 'eu'", "where_parts": "region = 'eu'"})
+        self.assertEqual(WHERE.target_name(tables, WHERE.items), "where_wares")
+        self.assertEqual(WHERE.target_of(tables.changes[0]), "where_items")
 
     def test_a_new_column_and_a_new_table_wait_until_the_file_is_applied(self):
         tables = filled(CLOSED).model
@@ -182,6 +197,93 @@ class Events(unittest.TestCase):
             self.assertEqual(bool(compare.event_faults([entered], [found])), is_wrong)
 
 
+class KeysAndTruncates(unittest.TestCase):
+    def setUp(self):
+        self.model = filled(WHERE).model
+        self.model.changes.clear()
+
+    def dues(self):
+        return [compare.due(WHERE, change, False) for change in self.model.changes]
+
+    def test_a_key_change_has_only_the_keys_of_selected_rows(self):
+        for key, region in (1, "eu"), (2, "us"), (5, "eu"):
+            self.model.write(Write(WHERE.items, key, {"region": region}, key + 50))
+        self.assertEqual([(it.event.old_key, it.event.key) for it in self.dues()], [("1", "51"), ("", "2"), ("", "55")])
+
+    def test_a_key_change_is_one_update_with_both_keys_unless_the_format_splits_it(self):
+        self.model.write(Write(WHERE.items, 1, {}, 51))
+        update = self.dues()[0].event
+        halves = [it.event for it in compare.split_key_changes(self.dues())]
+        self.assertEqual([(it.operation, it.key) for it in halves], [("d", "1"), ("c", "51")])
+        self.assertEqual(compare.event_faults(self.dues(), [update]), [])
+        for found in halves, [replace(update, old_key="")]:
+            self.assertTrue(compare.event_faults(self.dues(), found), found)
+
+    def test_a_truncate_arrives_once_and_in_its_place(self):
+        self.model.write(Write(WHERE.items, 1, {}))
+        self.model.define(model.Truncate(WHERE.items))
+        self.model.write(Write(WHERE.items, 2, {"region": "eu"}))
+        update, truncate, insert = events = [it.event for it in self.dues()]
+        self.assertEqual(compare.event_faults(self.dues(), events), [])
+        for found in [update, insert], [truncate, update, insert], [update, insert, truncate], [*events, truncate]:
+            self.assertTrue(compare.event_faults(self.dues(), found), found)
+
+
+class LateInserts(unittest.TestCase):
+    def setUp(self):
+        tables = Model()
+        tables.define(model.CreateTable(NONE.notes, COLUMNS))
+        for key, title in (1, "a"), (2, "b"), (1, "c"):
+            tables.write(Write(NONE.notes, key, {"title": title}))
+        for step in Write(NONE.notes, 1, {}, 9), Write(NONE.notes, 2, None), Write(NONE.notes, 3, {"title": "d"}):
+            tables.write(step)
+        self.changes = tables.changes
+
+    def is_wrong(self, *indexes):
+        """Takes the rows after these changes as late inserts. The table was published after the third change."""
+        found = [RowEvent(NONE.notes, self.changes[it].key, "c", self.changes[it].after) for it in indexes]
+        return bool(compare.late_insert_faults(NONE, self.changes[:3], self.changes[3:], found))
+
+    def test_a_row_arrives_with_any_later_version_and_a_deleted_one_may_be_absent(self):
+        for indexes in (2,), (3,), (1, 3):
+            self.assertFalse(self.is_wrong(*indexes), indexes)
+
+    def test_a_missing_outdated_or_repeated_row_is_found(self):
+        for indexes in (), (1,), (0,), (2, 3), (2, 5):
+            self.assertTrue(self.is_wrong(*indexes), indexes)
+
+
+class Types(unittest.TestCase):
+    def test_the_forms_of_one_value_have_one_text(self):
+        for name, debezium, *forms in (
+            ("a_decimal", "7Hg=", "-0.5000", -0.5),
+            ("a_float", 0.1, "0.1", 0.10000000149011612),
+            ("a_boolean", True, "1", 1),
+            ("a_date", -1, "1969-12-31"),
+            ("a_time", 1_500_000, "00:00:01.5", "00:00:01.500000"),
+            ("a_timestamp", -500_000, "1969-12-31T23:59:59.5", "1969-12-31 23:59:59.500000"),
+            ("an_instant", "2024-03-31T01:30:00Z", "2024-03-31 03:30:00+02"),
+            ("a_document", '{"a":1, "b":2}', {"b": 2, "a": 1}),
+            ("a_binary", "AP8=", "\\x00ff", b"\0\xff"),
+            ("an_array", [1, None], "{1,NULL}"),
+        ):
+            texts = {typed.as_text(name, form) for form in forms}
+            self.assertEqual(texts, {typed.as_text(name, debezium, is_debezium=True)})
+            self.assertNotIn("unreadable", str(texts))
+
+    def test_a_rounded_shifted_or_undecoded_value_has_another_text(self):
+        for name, right, wrong in (
+            ("a_bigint", "9007199254740993", 9007199254740993.0),
+            ("a_decimal", "12345678901234567890.1234", 12345678901234567890.1234),
+            ("a_decimal", "-0.5", "7Hg="),
+            ("a_double", "0.30000000000000004", 0.3),
+            ("a_timestamp", "2024-02-29 13:14:15.000001", "2024-02-29 13:14:15"),
+            ("a_timestamp", "2024-02-29 13:14:15", "2024-02-29 13:14:15Z"),
+            ("a_binary", "\\x", None),
+        ):
+            self.assertNotEqual(typed.as_text(name, right), typed.as_text(name, wrong), name)
+
+
 class PolledEvents(unittest.TestCase):
     def setUp(self):
         tables = filled(WHERE).model
@@ -223,6 +325,12 @@ class Receivers(unittest.TestCase):
             replica.apply(Record("r", "t", "2", {"id": "2"}))
             replica.apply(Record("snapshot_end", "t"))
             self.assertEqual(replica.tables(), {"t": [{"id": "2"}]})
+
+    def test_a_key_change_takes_its_unchanged_values_along(self):
+        replica = Replica(removes_at_end=False)
+        replica.apply(Record("c", "t", "1", {"id": "1", "body": "long"}))
+        replica.apply(Record("u", "t", "2", {"id": "2", "body": UNCHANGED}, old_key="1"))
+        self.assertEqual(replica.tables(), {"t": [{"id": "2", "body": "long"}]})
 
     def test_an_unchanged_value_is_kept_but_never_invented(self):
         replica = Replica(removes_at_end=False)

@@ -3,7 +3,9 @@
 import itertools
 import random
 from collections.abc import Iterable
+from enum import Enum, auto
 
+from testing.e2e.matrix import typed
 from testing.e2e.matrix.model import Model, Row, Type, Write, column
 from testing.e2e.matrix.rules import SECRETS, SELECTED_REGION, Rule
 
@@ -21,9 +23,18 @@ LAST_RESERVED = 900
 ITEMS = (*range(1, 27), *range(LAST_RESERVED + 1, LAST_RESERVED + 7))
 
 
+class KeyChanges(Enum):
+    """How a source can change a row's key."""
+
+    NEVER = auto()
+    ALONE = auto()
+    WITH_VALUES = auto()
+
+
 class Workload:
-    def __init__(self, model: Model) -> None:
+    def __init__(self, model: Model, key_changes: KeyChanges = KeyChanges.WITH_VALUES) -> None:
         self.model = model
+        self.key_changes = key_changes
         self.numbers = itertools.count(1000)
         self.random = random.Random(1)
 
@@ -34,6 +45,7 @@ class Workload:
         prefix = f"<<{rule.marker}>>" if rule.hides_secrets(table, row) else "shown-"
         row |= {name: f"{prefix}{name[0]}{number}" for name in SECRETS}
         row["spare"] = None if number % 5 == 0 else f"s{number}"
+        row |= typed.samples(number)
         return {each.id: row[each.id] for each in self.model.tables[table].columns if each.id in row}
 
     def insert(self, rule: Rule, table: str, key: int, is_selected: bool = True) -> Write:
@@ -50,10 +62,10 @@ class Workload:
         return [self.insert(rule, table, key, key % 5 != 0) for key in keys if key not in self.model.tables[table].rows]
 
     def transaction(self, rule: Rule, table: str) -> list[Write]:
-        """Returns an insert, a delete, and updates that move a row into the filter, out of it, or neither."""
+        """Returns an insert, a delete, a key change and updates. A row may enter or leave the filter."""
         first = LAST_RESERVED if table == rule.items else len(PARTS) // 2
         keys = [key for key in self.model.tables[table].rows if key > first]
-        deleted, *updated = self.random.sample(keys, 3)
+        deleted, moved, *updated = self.random.sample(keys, 4)
         if table == rule.items:
             # Most parts refer to this item, so its change reaches many documents.
             updated.append(PARTS[-1])
@@ -63,4 +75,12 @@ class Workload:
             self.insert(rule, table, next(self.numbers)),
             *([] if is_parent else [Write(table, deleted, None)]),
             *(Write(table, key, self.values(rule, table, self.random.random() < 0.6)) for key in updated),
+            *self.move(rule, table, moved),
         ]
+
+    def move(self, rule: Rule, table: str, key: int) -> list[Write]:
+        """Returns an update that gives a row a new key, if the source allows one."""
+        if self.key_changes is KeyChanges.NEVER:
+            return []
+        values = self.values(rule, table, self.random.random() < 0.6)
+        return [Write(table, key, values if self.key_changes is KeyChanges.WITH_VALUES else {}, next(self.numbers))]

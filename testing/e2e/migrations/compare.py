@@ -53,6 +53,9 @@ class Difference:
 
 def hex_text(engine: str, column: str, type_name: str) -> str:
     """Returns an expression for a column's text in hexadecimal, which no client escapes. NULL becomes `-`."""
+    if type_name == "varbinary" or type_name.endswith("blob"):
+        # PostgreSQL prints bytes in this form. 5C78 is a backslash and an x.
+        return f"COALESCE(CONCAT('5C78', HEX(LOWER(HEX(`{column}`)))), '-')"
     if engine != "postgres":
         return f"COALESCE(HEX(CAST(`{column}` AS CHAR)), '-')"
     conversion = {"boolean": "::int", "timestamp with time zone": " AT TIME ZONE 'UTC'"}.get(type_name, "")
