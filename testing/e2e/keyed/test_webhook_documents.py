@@ -98,6 +98,20 @@ class Webhook(JoinedTest):
         self.store.status = 200
         self.equals_join()
 
+    def test_a_refused_request_holds_back_only_its_document(self):
+        self.nest()
+        self.equals_join()
+
+        refused = {"/hooks/orders/2": 422, "/hooks/orders/3": 500}
+        self.store.server.respond = lambda request: refused.get(request.path) or self.store.respond(request)
+        self.sql("DELETE FROM orders WHERE id IN (2, 3)")
+        self.reports("does not accept the row")
+        self.sql("INSERT INTO orders VALUES (4, 1, 'later')")
+        self.eventually("the next order arrives", lambda: "/hooks/orders/4" in self.store.documents)
+
+        refused.clear()
+        self.equals_join()
+
     def test_another_path_gets_all_documents(self):
         self.nest()
         self.equals_join()

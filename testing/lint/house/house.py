@@ -50,7 +50,7 @@ MAY_USE = {
     "database": {"connector", "net"},
     "sink-task": {"cdc", "connector"},
     "sql-sink": {"cdc", "connector", "pipeline-traits", "connect-data", "database", "sink-task", "verify"},
-    "event-sink": {"cdc", "connector", "connect-data", "net"},
+    "event-sink": {"cdc", "connector", "connect-data", "sink-task", "net"},
     "http-sink": {"cdc", "connector", "event-sink", "net"},
     "iceberg": {"cdc", "connector", "pipeline-traits", "connect-data", "database", "sink-task", "net", "verify"},
     "kafka-sink": {"cdc", "connector", "pipeline-traits", "connect-data", "database", "sink-task", "kafka-client", "verify"},

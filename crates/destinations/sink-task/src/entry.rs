@@ -2,9 +2,23 @@
 
 use std::ops::{Deref, DerefMut};
 
+use highwater_cdc::rules::shape::ShapeError;
 use highwater_connector::{Hw, LogRecord, TopicPartition};
 
 use crate::selection::{DirectSelection, Omission};
+
+/// The standing of an entry among the tables that wait.
+#[derive(Clone, Debug)]
+pub(crate) enum Screening {
+    /// The store receives it, unless its table is held.
+    Due,
+    /// It only moves the checkpoint: it is not selected, was delivered before a replay, or is withheld.
+    Passed,
+    /// Its table must stop here, because of this rule or for a review.
+    Waits(Box<ShapeError>),
+    /// It is a gap without a table, which the tables that are behind have not received.
+    ReplayedGap,
+}
 
 /// A queued record and its place in the source transaction. It dereferences to its decoded item.
 #[derive(Clone, Debug)]
@@ -23,6 +37,9 @@ pub struct Entry<T> {
     pub(crate) omissions: Box<[Omission]>,
     /// The part of a direct copy that the sink receives, if the record announces one.
     pub(crate) direct: DirectSelection,
+    pub(crate) screening: Screening,
+    /// Whether the writer has decided about it while a table was held.
+    pub(crate) is_screened: bool,
 }
 
 impl<T: Default> Entry<T> {
@@ -44,7 +61,24 @@ impl<T: Default> Entry<T> {
             follows_skip: false,
             omissions: Box::default(),
             direct: DirectSelection::default(),
+            screening: Screening::Passed,
+            is_screened: false,
         }
+    }
+
+    /// Leaves the record to a later replay. The entry still moves the checkpoint.
+    pub(crate) fn withhold(&mut self) {
+        self.item = T::default();
+        self.omissions = Box::default();
+        self.direct = DirectSelection::left_out();
+        self.screening = Screening::Passed;
+    }
+
+    /// Returns a copy of the entry that has its item.
+    pub(crate) fn take(&mut self) -> Self {
+        let record = self.record.clone();
+        let boundary = Self::boundary(record.from.clone(), 0);
+        Self { record, hw: self.hw.clone(), item: std::mem::take(&mut self.item), ..boundary }
     }
 }
 

@@ -1,36 +1,39 @@
-//! The sink task for copies of tables, in which each change takes effect once.
+//! The copy engine: the sink task for copies of tables, in which each change takes effect once.
 //!
-//! [`ApplyTask`] drops repeated records, finds the ends of source transactions, queues records,
-//! decides when to commit, and reports only what the target has confirmed. A sink implements the
-//! three traits that know its target:
+//! [`CopyTask`] drops repeated records, finds the ends of source transactions, queues records,
+//! decides when to commit, lets a table that cannot proceed [wait](waits), requests new reads, and
+//! reports only what the target has confirmed. A sink implements the three traits that know its target:
 //!
-//! - [`Store`] connects, and claims the checkpoints.
+//! - [`CopySink`] connects, and claims the checkpoints.
 //! - [`Reader`] decodes records while the previous batch is being written. [`TrailReader`] serves
 //!   every sink that reads only a trail.
-//! - [`Destination`] writes batches, and commits them with their checkpoints.
+//! - [`TableStore`] writes batches, and commits them with their checkpoints. It declares its
+//!   [`Abilities`], and the engine never asks which store it has.
 //!
 //! [`selection`] narrows a shared trail to the tables and columns of one sink. [`net`] reduces a
 //! batch to one change per key. [`copy`] tracks why a copy may differ from its table.
 //!
-//! No rollback is required. After any failure the destination is dropped, and the next task claims
-//! the checkpoints again. `testing/e2e/sink-conformance` has the scenarios that every sink must pass,
-//! and `testing/examples/json-destination` is a complete example.
+//! No rollback is required. After any failure the store is dropped, and the checkpoints are claimed
+//! again. `testing/e2e/sink-conformance` has the scenarios that every sink must pass, and
+//! `testing/examples/table-store` is a complete example.
 //!
 //! ```
 //! use highwater_connector::SinkTask;
-//! use highwater_sink_task::{ApplyTask, Store};
+//! use highwater_sink_task::{CopyTask, CopySink};
 //!
 //! // The body of `SinkConnector::task`.
-//! fn task(store: impl Store) -> Box<dyn SinkTask> {
-//!     Box::new(ApplyTask::new(store))
+//! fn task(sink: impl CopySink) -> Box<dyn SinkTask> {
+//!     Box::new(CopyTask::new(sink))
 //! }
 //! ```
 
 mod checkpoint;
 pub mod copy;
-mod destination;
 mod direct;
 mod entry;
+pub mod events;
+mod facts;
+mod gate;
 pub mod net;
 mod policy;
 mod progress;
@@ -38,16 +41,18 @@ mod queue;
 mod reader;
 mod rebuild;
 mod removal;
+mod replay;
 mod round;
 pub mod selection;
 mod sequencer;
+mod sink;
 mod store;
 mod task;
 mod trail_reader;
+pub mod waits;
 mod writer;
 
 pub use checkpoint::StoredCheckpoint;
-pub use destination::{Destination, Traffic, Written};
 pub use direct::{Receipt, RowStream, Sequel, TableOffer, TakenOffer, offer_id};
 pub use entry::Entry;
 pub use policy::{BATCH_BYTES, CommitPolicy};
@@ -59,8 +64,9 @@ pub use removal::{
     kept_rows_facts, review, review_truncation,
 };
 pub use round::Round;
-pub use store::{Claim, ErrorCodes, Store};
-pub use task::ApplyTask;
+pub use sink::{Claim, CopySink, ErrorCodes};
+pub use store::{Abilities, TableStore, Traffic, Written};
+pub use task::CopyTask;
 pub use trail_reader::{BadRecord, TrailItem, TrailReader};
 
-type Result<T> = std::result::Result<T, highwater_connector::ConnectorError>;
+type Result<T, E = highwater_connector::ConnectorError> = std::result::Result<T, E>;

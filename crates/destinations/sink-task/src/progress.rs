@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use highwater_connector::{ConnectorError, Fact, SinkOffsets};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::rebuild::Rebuilds;
 use crate::removal::{REPAIRED_ROWS_FACT, SWEPT_ROWS_FACT};
 use crate::selection::Omissions;
+use crate::waits::WaitStatus;
 use crate::{ErrorCodes, Result};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -25,8 +27,9 @@ pub(crate) enum Phase {
 pub(crate) struct Progress {
     /// The offsets that the target has confirmed.
     pub(crate) committed: SinkOffsets,
-    /// Whether commits omit a stopped table, and therefore confirm no offset.
-    pub(crate) is_partial: bool,
+    pub(crate) waits: WaitStatus,
+    /// Whether the writer has ended so that a new pass through the trail can begin.
+    pub(crate) needs_new_pass: bool,
     pub(crate) transactions: u64,
     /// A counter of the work that was done for records that are not committed yet.
     pub(crate) steps: u64,
@@ -52,7 +55,7 @@ impl Progress {
 
     pub(crate) fn activity(&self, queued: u64) -> String {
         let phase = match self.phase_after(queued) {
-            Phase::Idle if self.is_partial => "A table is stopped, and the others continue",
+            Phase::Idle if self.waits.has_errors() => "A table is stopped, and the others continue",
             Phase::Idle => "The target has all records that were read",
             Phase::Writing => "Writing to the target",
             Phase::Maintaining => "Checking and compacting the tables",
@@ -94,12 +97,24 @@ impl Progress {
     }
 }
 
-/// A destination's access to the status of its task. Any thread may use it.
+/// A store's report that it cannot write one table.
+#[derive(Debug)]
+pub(crate) struct Refusal {
+    pub(crate) table: String,
+    pub(crate) offset: Option<i64>,
+    /// An earlier offset from which the table's records wait.
+    pub(crate) since: Option<i64>,
+    pub(crate) error: ConnectorError,
+}
+
+/// A store's access to the status of its task. Any thread may use it.
 #[derive(Clone, Debug)]
 pub struct Reporter {
     pub(crate) progress: watch::Sender<Progress>,
     pub(crate) errors: ErrorCodes,
     pub(crate) rebuilds: Arc<Rebuilds>,
+    /// The refusals that the writer has not taken yet.
+    pub(crate) refusals: Arc<Mutex<Vec<Refusal>>>,
 }
 
 /// Returns the rebuilds of the task to which a destination reports.
@@ -133,10 +148,21 @@ impl Reporter {
         Arc::clone(&self.progress.borrow().departed)
     }
 
-    /// Declares that this destination's further commits omit a table. They then confirm no offset,
-    /// so the log keeps the records from which that table catches up.
-    pub fn stop_confirming(&self) {
-        self.progress.send_modify(|progress| progress.is_partial = true);
+    /// Stops one table of a trail while the others continue. `table` is its qualified name in its
+    /// records. It waits from the record at `offset`, or with `None` from the last commit.
+    ///
+    /// The store can then continue, if none of the records that wait has had an effect on it. It can also
+    /// fail its current call. The engine then claims the checkpoints again at once, and withholds those records.
+    pub fn stop_table(&self, table: &str, offset: Option<i64>, error: ConnectorError) {
+        self.refusals.lock().push(Refusal { table: table.to_owned(), offset, since: None, error });
+    }
+
+    /// Stops a table because of the record at `offset`, but lets it wait from `since`, where that record's
+    /// source transaction begins. The store must then fail its current call.
+    pub fn stop_table_since(&self, table: &str, since: i64, offset: i64, error: ConnectorError) {
+        let table = table.to_owned();
+        let refusal = Refusal { table, offset: Some(offset), since: Some(since), error };
+        self.refusals.lock().push(refusal);
     }
 
     /// Shows that the current call is checking or compacting tables.

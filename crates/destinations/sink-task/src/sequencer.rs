@@ -6,6 +6,7 @@ use highwater_cdc::apply::{Applied, PartitionState};
 use highwater_cdc::decode::TABLE_HEADER;
 use highwater_connector::{Hw, LogRecord, SinkOffsets, SinkRecord, TopicPartition};
 
+use crate::entry::Screening;
 use crate::selection::DirectSelection;
 use crate::{CommitPolicy, Decoded, Entry, ErrorCodes, Reader, Result};
 
@@ -122,6 +123,8 @@ impl Sequencer {
             follows_skip: state.skipped.len() < skipped,
             omissions: Box::default(),
             direct: DirectSelection::default(),
+            screening: if is_selected { Screening::Due } else { Screening::Passed },
+            is_screened: false,
         });
         Ok(())
     }

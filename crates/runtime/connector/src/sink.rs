@@ -106,6 +106,8 @@ pub enum SinkFailure {
 pub struct SinkProgress {
     /// The target has confirmed all records before these offsets.
     pub confirmed: SinkOffsets,
+    /// The first offset that the log must keep for tables that wait. Only a sink of one trail has any.
+    pub needed_from: Option<i64>,
     /// The number of accepted records that the target has not yet confirmed. A sink sets it if
     /// records can be confirmed out of order, so that offsets alone would overstate the lag.
     pub unconfirmed: Option<usize>,
@@ -153,12 +155,6 @@ pub trait SinkConnector: Send + Sync {
         Vec::new()
     }
 
-    /// Returns the warnings about a valid configuration, for its validation, the status and the
-    /// doctor. They must not quote secrets. The default has none.
-    fn warnings(&self, _config: &Config) -> Vec<crate::Finding> {
-        Vec::new()
-    }
-
     /// Returns the sink's settings that cannot work with the worker's. The default finds none.
     fn conflicts(&self, _config: &Config, _worker: WorkerOptions) -> Vec<Problem> {
         Vec::new()
@@ -173,6 +169,12 @@ pub trait SinkConnector: Send + Sync {
     /// Returns the way in which dead letters are replayed. By default they cannot be.
     fn replay(&self, _config: &Config) -> Replay {
         Replay::Unsupported("its target is neither a webhook nor a database")
+    }
+
+    /// Returns true if reading the tables again replaces any changes that the sink has missed. Retention
+    /// spares the unconfirmed records of every other sink (rule R20).
+    fn is_refillable(&self, config: &Config) -> bool {
+        matches!(self.replay(config), Replay::Reread { removes_rows: true })
     }
 
     /// Sends a test request to the target. The default has no such request, and returns `None`.
@@ -396,6 +398,14 @@ pub trait SinkContext: Send + Sync {
         Ok(None)
     }
 
+    /// Returns the offset of the oldest record that a partition still has.
+    ///
+    /// # Errors
+    /// If the log is unreachable.
+    async fn first_offset(&self, _partition: &TopicPartition) -> Result<i64, ConnectorError> {
+        Ok(0)
+    }
+
     /// Reads all table descriptions in a schema topic (rule R4). A missing topic has none.
     ///
     /// # Errors
@@ -511,6 +521,12 @@ pub trait SinkTask: Send {
     /// task, the worker shuts the task down cleanly first.
     fn trouble(&self) -> Option<SinkFailure> {
         None
+    }
+
+    /// Returns true if the worker must close the task's partitions and open them again at once, so that the
+    /// sink can choose another offset. The worker asks before every poll. The default is false.
+    fn needs_reopening(&self) -> bool {
+        false
     }
 
     /// Tells the sink whether the connector is paused, so that it can pause its background writes.

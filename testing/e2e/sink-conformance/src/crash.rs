@@ -1,13 +1,16 @@
 //! Wrappers that make one call to a store or its destination fail.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use async_trait::async_trait;
 use highwater_connector::{ConnectorError, ErrorKind, SinkContext, TopicPartition};
+use highwater_sink_task::copy::Defect;
 use highwater_sink_task::selection::Selection;
 use highwater_sink_task::{
-    Claim, CommitPolicy, Destination, Entry, ErrorCodes, Reporter, Round, Store, Traffic, Written,
+    Abilities, Claim, CommitPolicy, CopySink, Entry, ErrorCodes, Reporter, Round, TableStore,
+    Traffic, Written,
 };
 
 use crate::Result;
@@ -64,9 +67,9 @@ pub(crate) struct Crashing<T> {
 
 // It keeps the default `batch_bytes`, so that a scenario's large transaction spans batches in every store.
 #[async_trait]
-impl<S: Store> Store for Crashing<S> {
+impl<S: CopySink> CopySink for Crashing<S> {
     type Reader = S::Reader;
-    type Destination = Crashing<S::Destination>;
+    type Store = Crashing<S::Store>;
 
     const ERRORS: ErrorCodes = S::ERRORS;
     const KEEPS_STATUS: bool = S::KEEPS_STATUS;
@@ -92,15 +95,15 @@ impl<S: Store> Store for Crashing<S> {
         context: &Arc<dyn SinkContext>,
         partitions: &[TopicPartition],
         reporter: Reporter,
-    ) -> Result<Claim<Self::Destination>> {
-        let Claim { destination, checkpoints, recreated, end_offset, omissions, copies } =
+    ) -> Result<Claim<Self::Store>> {
+        let Claim { store, checkpoints, recreated, end_offset, omissions, copies } =
             self.countdown.around(self.inner.claim(context, partitions, reporter)).await?;
-        let destination = Crashing {
-            inner: destination,
+        let store = Crashing {
+            inner: store,
             countdown: Arc::clone(&self.countdown),
             selection: Selection::default(),
         };
-        Ok(Claim { destination, checkpoints, recreated, end_offset, omissions, copies })
+        Ok(Claim { store, checkpoints, recreated, end_offset, omissions, copies })
     }
 
     fn disconnect(&mut self) {
@@ -109,8 +112,12 @@ impl<S: Store> Store for Crashing<S> {
 }
 
 #[async_trait]
-impl<D: Destination> Destination for Crashing<D> {
+impl<D: TableStore> TableStore for Crashing<D> {
     type Item = D::Item;
+
+    fn abilities(&self) -> Abilities {
+        self.inner.abilities()
+    }
 
     fn needs_next(entry: &Entry<D::Item>) -> bool {
         D::needs_next(entry)
@@ -134,6 +141,30 @@ impl<D: Destination> Destination for Crashing<D> {
 
     async fn commit(&mut self, round: &Round) -> Result<()> {
         self.countdown.around(self.inner.commit(round)).await
+    }
+
+    async fn note_gap(&mut self, table: &str, round: &mut Round) -> Result<()> {
+        self.countdown.around(self.inner.note_gap(table, round)).await
+    }
+
+    async fn probe(
+        &mut self,
+        table: &str,
+        entry: Option<&Entry<D::Item>>,
+    ) -> Result<Option<ConnectorError>> {
+        self.inner.probe(table, entry).await
+    }
+
+    async fn accepts_correction(&mut self, table: &str, entry: &Entry<D::Item>) -> Result<bool> {
+        self.inner.accepts_correction(table, entry).await
+    }
+
+    async fn wanted_reads(&mut self) -> Result<BTreeMap<String, Defect>> {
+        self.inner.wanted_reads().await
+    }
+
+    async fn note_uncaptured(&mut self, tables: &[String], round: &mut Round) -> Result<()> {
+        self.inner.note_uncaptured(tables, round).await
     }
 
     async fn maintain(&mut self) -> Result<()> {

@@ -1,4 +1,4 @@
-//! The scenarios that every [`Store`] must pass. A sink's tests call [`run`] and [`crash_at_every_call`].
+//! The scenarios that every [`CopySink`] must pass. A sink's tests call [`run`] and [`crash_at_every_call`].
 //!
 //! `trail` writes records, `worker` delivers them as the real worker does, and `crash` makes one
 //! call to the store or its destination fail. The functions panic if a scenario fails.
@@ -14,7 +14,7 @@ mod worker;
 
 use std::sync::Arc;
 
-use highwater_sink_task::Store;
+use highwater_sink_task::CopySink;
 
 use self::crash::Countdown;
 pub use self::scenarios::Scenario;
@@ -29,7 +29,7 @@ pub trait Subject {
     fn reset(&mut self) -> impl Future<Output = ()>;
 
     /// Returns a store for a new task. All tasks must have the same connector name.
-    fn store(&self) -> impl Store;
+    fn store(&self) -> impl CopySink;
 
     /// Returns the committed values of `note` in the copy of a table, in any order. A missing table has
     /// none.
@@ -37,6 +37,11 @@ pub trait Subject {
 
     /// Returns true if a table keeps its previous rows, and only those, until a snapshot has ended.
     fn hides_snapshots(&self) -> bool {
+        false
+    }
+
+    /// Returns true if a bad record stops only its table, instead of the task.
+    fn stops_tables(&self) -> bool {
         false
     }
 

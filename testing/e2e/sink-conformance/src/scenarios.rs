@@ -24,7 +24,7 @@ pub enum Scenario {
     Repeats,
     /// A transaction of several batches is invisible until its end.
     LargeTransaction,
-    /// A bad record stops the task after the earlier transactions, or becomes a dead letter.
+    /// A bad record stops its table, or the task after the earlier transactions, or becomes a dead letter.
     BadRecord,
     /// The checkpoint passes the offsets that the worker withholds.
     WithheldOffsets,
@@ -83,6 +83,7 @@ impl Scenario {
             Self::Snapshot => snapshot(worker).await,
             Self::Repeats => repeats(worker).await,
             Self::LargeTransaction => large_transaction(worker).await,
+            Self::BadRecord if worker.subject.stops_tables() => waiting_table(worker).await,
             Self::BadRecord => bad_record(worker).await,
             Self::WithheldOffsets => withheld_offsets(worker).await,
             Self::RecreatedTopic => recreated_topic(worker).await,
@@ -190,6 +191,26 @@ async fn bad_record(worker: &mut Worker<'_, impl Subject>) {
     if worker.subject.is_atomic() {
         worker.assert_notes("bag", &[]).await;
     }
+}
+
+async fn waiting_table(worker: &mut Worker<'_, impl Subject>) {
+    worker.trail.change("c", &Null, &row(1, "good"), Commit);
+    worker.trail.change("c", &Null, &json!({ "id": "one", "note": "bad" }), Commit);
+    worker.trail.change("c", &Null, &row(2, "later"), Commit);
+    // The second task reads the waiting records again, and must not repeat those of `bag`.
+    for note in ["a", "b"] {
+        worker.trail.add(note, Commit);
+        worker.run_until_durable().await;
+        worker.assert_notes("t", &["good"]).await;
+        worker.stop().await;
+    }
+
+    worker.dead_letters = Some(DeadLetters::default());
+    worker.run_until_durable().await;
+    worker.assert_notes("t", &["good", "later"]).await;
+    worker.assert_notes("bag", &["a", "b"]).await;
+    let letters = worker.dead_letters.take().unwrap_or_default();
+    assert_eq!(*letters.lock(), [1].into(), "{}: dead letters", worker.label);
 }
 
 async fn withheld_offsets(worker: &mut Worker<'_, impl Subject>) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use highwater_connector::{
     ConnectorError, ErrorKind, Retry, SinkFailure, SinkOffsets, SinkRecord, SinkTask,
 };
-use highwater_sink_task::ApplyTask;
+use highwater_sink_task::CopyTask;
 use highwater_sink_task::selection::Selection;
 use tokio::time::{Instant, sleep};
 
@@ -26,6 +26,7 @@ const MAX_RESTARTS: u32 = 2;
 /// A task that has opened the trail.
 pub(crate) struct RunningTask {
     pub(crate) task: Box<dyn SinkTask>,
+    context: Arc<ScenarioContext>,
     /// The next offset to deliver.
     position: i64,
     /// The offset that the task last reported as durable.
@@ -33,8 +34,20 @@ pub(crate) struct RunningTask {
 }
 
 impl RunningTask {
+    async fn open(&mut self, trail: &Trail) -> Result<()> {
+        // The group's offset is wrong on purpose: only the target's checkpoint counts.
+        self.task.open(&[(partition(), trail.end())].into()).await?;
+        self.position = self.context.rewound.lock().expect("the task rewinds to its checkpoint");
+        Ok(())
+    }
+
     /// Offers the next records, and asks for the durable offset.
     async fn deliver_next(&mut self, trail: &Trail) -> Result<()> {
+        if self.task.needs_reopening() {
+            self.task.close(&[partition()]).await;
+            self.open(trail).await?;
+        }
+
         let unread = trail.slots.get(self.position as usize..).unwrap_or_default();
         let records = unread.iter().map_while(|slot| match slot {
             TrailSlot::Record(record) => Some(SinkRecord::raw(record.clone())),
@@ -205,12 +218,11 @@ impl<'a, S: Subject> Worker<'a, S> {
             selection: self.selection.clone(),
         };
 
-        let mut task = Box::new(ApplyTask::new(store));
+        let mut task = Box::new(CopyTask::new(store));
         task.start(Arc::clone(&context) as _).await?;
-        // The group's offset is wrong on purpose: only the target's checkpoint counts.
-        task.open(&[(partition(), self.trail.end())].into()).await?;
-        let position = context.rewound.lock().expect("the task rewinds to its checkpoint");
-        self.running = Some(RunningTask { task, position, confirmed: 0 });
+        let mut running = RunningTask { task, context, position: 0, confirmed: 0 };
+        running.open(&self.trail).await?;
+        self.running = Some(running);
         Ok(())
     }
 }

@@ -9,7 +9,7 @@ use highwater_connector::{
     Problem, SinkConnector, SinkTask, TopicPartition, WorkerOptions,
 };
 use highwater_keyed_sink::keyed::{KeyedSink, KeyedStore as _, WRITE_MODE};
-use highwater_sink_task::ApplyTask;
+use highwater_sink_task::CopyTask;
 
 use crate::file::FILE_NAME;
 use crate::store::{JsonStore, Result};
@@ -67,6 +67,6 @@ impl SinkConnector for JsonSink {
             return Err(unusable("the folder does not exist"));
         }
         let sink = KeyedSink::new(config.connector(), JsonStore::new(path)).with_keyless_tables();
-        Ok(Box::new(ApplyTask::new(sink)))
+        Ok(Box::new(CopyTask::new(sink)))
     }
 }

@@ -142,6 +142,7 @@ impl<'a> Refill<'a> {
             let mut problems = BTreeMap::new();
             for (fact, defect) in [
                 ("tables_incomplete", Defect::Recorded("is incomplete")),
+                ("tables_behind", Defect::Recorded("is incomplete")),
                 ("tables_unfilled", Defect::Recorded("is incomplete")),
                 ("tables_with_kept_rows", Defect::KeptRows),
             ] {

@@ -14,7 +14,7 @@ use serde_json::json;
 
 use super::CutoverRun;
 use crate::waiting::catch_up::{
-    POLL_INTERVAL, require_no_stopped_table, sink_offset, through_outage,
+    POLL_INTERVAL, no_table_behind, require_no_stopped_table, sink_offset, through_outage,
 };
 
 type Result<T> = std::result::Result<T, CommandError>;
@@ -40,11 +40,11 @@ fn is_torn_transaction(first: &Hw, last: &Hw) -> bool {
 impl CutoverRun<'_> {
     /// Waits until the target has every complete transaction. The source connector must be stopped.
     pub(super) async fn drain_trail(&self, pipeline: &Pipeline) -> Result<()> {
+        let sink = &pipeline.sink.name;
         if self.is_drained(pipeline).await? {
-            return Ok(());
+            return no_table_behind(self.api, sink).await;
         }
 
-        let sink = &pipeline.sink.name;
         let client = Client::new(self.api);
         let mut progress = self.api.operator().progress();
         progress.say("applying the trail");
@@ -64,7 +64,7 @@ impl CutoverRun<'_> {
                 self.stop_reading_definitions(sink).await?;
             }
         }
-        Ok(())
+        no_table_behind(self.api, sink).await
     }
 
     /// Frees a sink that waits for the lost database's catalog.

@@ -145,7 +145,7 @@ impl CutoverRun<'_> {
         }
 
         tokio::select! {
-            confirmed = catch_up::confirmed(api, &sink.name, end) => confirmed?,
+            confirmed = catch_up::confirmed(api, &sink.name, end) => confirmed.map(drop)?,
             error = halted(api, &sink.name) => return Err(error),
         }
         marker.offset = end;

@@ -27,7 +27,7 @@ pub(super) fn store_url(destination: &DestinationSpec, url: String) -> String {
     }
 }
 
-pub(super) fn is_store_url(url: &str) -> bool {
+pub(crate) fn is_store_url(url: &str) -> bool {
     url.starts_with(STORE_URL_PREFIX)
 }
 

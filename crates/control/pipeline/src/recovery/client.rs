@@ -182,7 +182,7 @@ async fn caught_up(api: &dyn Server, name: &str) -> Result<bool> {
             error = halted(api, &copy.part) => return Err(error),
             done = async {
                 tokio::time::sleep(POLL_INTERVAL).await;
-                confirmed(api, &copy.part, reached.offset).await
+                confirmed(api, &copy.part, reached.offset).await.map(drop)
             } => done?,
         }
     }

@@ -102,35 +102,45 @@ fn decode_reached(
     Ok(Reached { trail, offset, stale_tables })
 }
 
-/// Waits until the sink's target database has confirmed all records before offset `end` of the
-/// trail topic.
-pub(crate) async fn confirmed(api: &dyn Server, sink: &str, end: u64) -> Result<(), CommandError> {
-    confirmed_offset(api, sink, end).await.map(drop)
+/// Waits until the sink's target has confirmed all records before offset `end` of the trail topic, and
+/// returns the sink's offset that ended the wait. Fails if a table needs an operator.
+pub(crate) async fn confirmed(api: &dyn Server, sink: &str, end: u64) -> Result<u64, CommandError> {
+    let offset = passed(api, sink, end).await?;
+    no_table_behind(api, sink).await.map(|()| offset)
 }
 
-/// Waits like [`confirmed`], and returns the sink's offset that ended the wait.
-pub(super) async fn confirmed_offset(
-    api: &dyn Server,
-    sink: &str,
-    end: u64,
-) -> Result<u64, CommandError> {
+/// Waits for the tables whose records the sink's checkpoint has passed. Fails if one needs an operator.
+pub(crate) async fn no_table_behind(api: &dyn Server, sink: &str) -> Result<(), CommandError> {
+    let began = Instant::now();
+    loop {
+        through_outage(async || require_no_stopped_table(api, sink).await).await?;
+        if !through_outage(async || has_fact(api, sink, &["tables_behind"]).await).await? {
+            return Ok(());
+        }
+        pause_since(began, POLL_INTERVAL).await;
+    }
+}
+
+/// Waits like [`confirmed`], but not for stopped tables, whose records the sink's offset passes.
+pub(super) async fn passed(api: &dyn Server, sink: &str, end: u64) -> Result<u64, CommandError> {
     let began = Instant::now();
     let offset = loop {
         let limit = match through_outage(async || next_poll(api, sink, end).await).await? {
             ControlFlow::Continue(limit) => limit,
             ControlFlow::Break(offset) => break offset,
         };
-        through_outage(async || require_no_stopped_table(api, sink).await).await?;
         pause_since(began, limit).await;
     };
-    while through_outage(async || is_filling(api, sink).await).await? {
+    // The offset of a sink that still requests snapshots does not show what it lacks.
+    let filling = ["filling", "tables_rebuilding"];
+    while through_outage(async || has_fact(api, sink, &filling).await).await? {
         through_outage(async || require_no_stopped_table(api, sink).await).await?;
         pause_since(began, POLL_INTERVAL).await;
     }
     Ok(offset)
 }
 
-/// Fails if a table needs an operator. The sink runs on for its other tables, but confirms nothing.
+/// Fails if a table needs an operator. The sink runs on for its other tables.
 pub(crate) async fn require_no_stopped_table(
     api: &dyn Server,
     sink: &str,
@@ -146,13 +156,9 @@ pub(crate) async fn require_no_stopped_table(
     }
 }
 
-/// Returns true if a sink still requests snapshots, so that its offset does not show what it lacks.
-async fn is_filling(api: &dyn Server, sink: &str) -> Result<bool, CommandError> {
+async fn has_fact(api: &dyn Server, sink: &str, names: &[&str]) -> Result<bool, CommandError> {
     let status = Client::new(api).status(sink).await?;
-    Ok(status
-        .tasks
-        .iter()
-        .any(|task| task.fact("filling").is_some() || task.fact("tables_rebuilding").is_some()))
+    Ok(status.tasks.iter().any(|task| names.iter().any(|name| task.fact(name).is_some())))
 }
 
 /// Returns the longest pause before the next request, or the sink's offset if the records are confirmed.

@@ -49,7 +49,7 @@ impl<'a> Goal<'a> {
         loop {
             // Each round waits for a new end of the trail, until the target's own check finds it complete.
             let end = self.trail_end(api, names).await?;
-            let confirmed = catch_up::confirmed_offset(api, names.sink, end).await?;
+            let confirmed = catch_up::confirmed(api, names.sink, end).await?;
             let state = loop {
                 let check = async || self.target_state(api, names, confirmed).await;
                 match through_outage(check).await? {

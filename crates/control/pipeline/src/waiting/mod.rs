@@ -27,7 +27,7 @@ use self::catch_up::through_outage;
 const FAILURE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Waits until a source connector and its sinks have delivered all changes committed so far to the
-/// target. `is_target` selects those sinks.
+/// target. `is_target` selects those sinks. The caller reports their stopped tables.
 pub(crate) async fn wait_for_pipeline(
     api: &dyn Server,
     connector: &str,
@@ -65,9 +65,9 @@ pub(crate) async fn wait_for_pipeline(
     for Connector { name: sink, .. } in &sinks {
         progress.say(&format!("waiting for destination {}", safe(sink)));
         tokio::select! {
-            confirmed = catch_up::confirmed(api, sink, reached.offset) => confirmed?,
+            passed = catch_up::passed(api, sink, reached.offset) => passed?,
             error = halted(api, sink) => return Err(error),
-        }
+        };
     }
     Ok(())
 }

@@ -48,11 +48,7 @@ impl SinkContext for Worker {
     }
 
     // A record's timestamp is its offset.
-    async fn record_time(&self, at: &TopicPartition, from: i64) -> Result<Option<i64>> {
-        // A test can change a description at any time.
-        if at.topic.ends_with(".schema") {
-            return Ok(Some(from));
-        }
+    async fn record_time(&self, _: &TopicPartition, from: i64) -> Result<Option<i64>> {
         Ok(Some(from.max(*self.first_offset.lock())))
     }
 

@@ -8,6 +8,6 @@ mod reread;
 mod state;
 mod status;
 
-pub use reread::{RequestPace, Rereads};
+pub(crate) use reread::Rereads;
 pub use state::{CopyEvent, CopyState, Defect, short_histories};
 pub use status::{CopyStatus, LOG_WHOLE_ROWS, REQUEST_SNAPSHOT};

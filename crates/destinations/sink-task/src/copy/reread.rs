@@ -27,7 +27,7 @@ type Wanted = BTreeMap<String, Defect>;
 
 /// The time of a table's last request, and the pause that follows it.
 #[derive(Clone, Copy)]
-pub struct RequestPace {
+struct RequestPace {
     at: Instant,
     pause: Duration,
 }
@@ -38,7 +38,7 @@ impl RequestPace {
     /// The pause grows to protect the source from a defect that keeps returning. `is_new_migration`
     /// means that the last read succeeded and the table has changed again since, which restarts the
     /// pause.
-    pub fn next(last: Option<Self>, is_new_migration: bool, now: Instant) -> Option<Self> {
+    fn next(last: Option<Self>, is_new_migration: bool, now: Instant) -> Option<Self> {
         let first = Self { at: now, pause: FIRST_PAUSE };
         let Some(last) = last else { return Some(first) };
         let elapsed = now - last.at;
@@ -54,7 +54,7 @@ impl RequestPace {
 /// The latest request for one table.
 struct LastRequest {
     pace: RequestPace,
-    /// Whether a snapshot of the table has ended since.
+    /// Whether the table has been without a defect since.
     is_served: bool,
 }
 
@@ -74,37 +74,26 @@ struct Decision {
 
 /// One task's requests for snapshots.
 #[derive(Default)]
-pub struct Rereads {
+pub(crate) struct Rereads {
     sample: Option<Sample>,
     requests: HashMap<String, LastRequest>,
 }
 
 impl Rereads {
-    /// Notes the end of a table's snapshot.
-    pub fn note_read(&mut self, table: &str) {
-        if let Some(last) = self.requests.get_mut(table) {
-            last.is_served = true;
-        }
-    }
-
-    /// Lets a table be requested at once, because the cause of its defect has gone.
-    pub fn end_pause(&mut self, table: &str) {
-        self.requests.remove(table);
-    }
-
     /// Requests the reads that are due. `wanted` has the defects as of the sink's position
     /// `next_offset`. Returns the wanted tables that are uncaptured. Only the call that consumes a
     /// sample returns any, so the caller must remember them.
     ///
     /// # Errors
     /// If the log is unreachable.
-    pub async fn request(
+    pub(crate) async fn request(
         &mut self,
         context: &dyn SinkContext,
         trail: &str,
         next_offset: i64,
         wanted: &Wanted,
     ) -> Result<Vec<String>> {
+        self.note_repaired(wanted);
         let store = context.removal_evidence().and_then(|worker| worker.rebuild_store());
         if wanted.is_empty() {
             self.sample = None;
@@ -120,6 +109,12 @@ impl Rereads {
             context.request_repair(trail, &table).await?;
         }
         Ok(uncaptured)
+    }
+
+    fn note_repaired(&mut self, wanted: &Wanted) {
+        for (table, last) in &mut self.requests {
+            last.is_served |= !wanted.contains_key(table);
+        }
     }
 
     /// Consumes the sample once the sink has reached its end, and records the requests that are
@@ -191,7 +186,7 @@ mod tests {
                 times.push(second);
             }
             if is_served {
-                rereads.note_read("a");
+                rereads.note_repaired(&Wanted::new());
             }
         }
         times

@@ -36,6 +36,9 @@ fn defect_warning(
     // The preparation is the start of the remedy, and `REQUEST_SNAPSHOT` completes its sentence.
     let (cause, preparation) = match state.defect()? {
         Defect::NotAdopted => ("it had other programs' rows", "let the sink remove rows, and "),
+        Defect::OutsideChange => ("another program has changed its rows", ""),
+        Defect::RepeatedChanges => ("it may have some changes twice", ""),
+        Defect::LostCopy => ("it was dropped in the target", ""),
         Defect::SkippedChange => ("a change was skipped", "fix the cause, and "),
         Defect::PartialRow => ("a row was sent without its unchanged values", &*log_whole_rows),
         Defect::UnloggedCascade => ("the source ran a foreign key action without logging it", ""),

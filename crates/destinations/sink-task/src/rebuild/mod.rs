@@ -42,6 +42,12 @@ pub struct Rebuilds {
     new_stops: Mutex<BTreeSet<String>>,
     /// The tables whose requested read has begun, until the requester finds that it has not ended.
     begun: Mutex<BTreeSet<String>>,
+    /// The offset before which the failed records of a table that has waited may be skipped.
+    excuses: Mutex<BTreeMap<String, i64>>,
+    /// The tables that have skipped a row under such an excuse, until the writer records their gaps.
+    excused: Mutex<BTreeSet<String>>,
+    /// The first offset that each waiting table lacks.
+    behind: Mutex<BTreeMap<String, i64>>,
     /// The source's answer for each table that has had a partial row.
     whole_row_statements: Mutex<BTreeMap<String, Option<String>>>,
     accepted_offset: AtomicI64,
@@ -60,19 +66,20 @@ fn decode(record: &LogRecord) -> Option<ChangeEvent<'_>> {
 }
 
 impl Rebuilds {
-    /// Loads the requests for a task that reads `partitions`.
+    /// Loads the requests for a task that reads `partitions`, and that still holds the tables `held`.
     pub(crate) async fn load(
         context: &Arc<dyn SinkContext>,
         partitions: &[TopicPartition],
+        held: &BTreeSet<String>,
     ) -> Result<Self> {
         let store = context.removal_evidence().and_then(|worker| worker.rebuild_store());
         let Some(store) = store else { return Ok(Self::default()) };
         let [trail] = partitions else { return Ok(Self::default()) };
 
-        // This run retries the stopped tables. A request's offsets are void in a recreated topic.
+        // This run retries the other tables. A request's offsets are void in a recreated topic.
         let topic_id = context.topic_id(&trail.topic).await?;
         let reset = |ledger: &mut RebuildLedger| {
-            ledger.stopped.clear();
+            ledger.stopped.retain(|table| held.contains(table));
             ledger.requests.retain(|_, rebuild| rebuild.topic_id == topic_id);
         };
         let ledger = store.edit_rebuilds(&reset).await?;
@@ -86,9 +93,27 @@ impl Rebuilds {
         })
     }
 
-    /// Returns true if a requested read of `table` follows the record at `offset`.
+    /// Returns true if a read of `table` follows the record at `offset`, and replaces its effect.
     pub fn replaces(&self, table: &str, offset: i64) -> bool {
-        self.requests.lock().get(table).is_some_and(|it| decision::replaces(it, offset))
+        self.is_excused(table, offset)
+            || self.requests.lock().get(table).is_some_and(|it| decision::replaces(it, offset))
+    }
+
+    fn is_excused(&self, table: &str, offset: i64) -> bool {
+        self.excuses.lock().get(table).is_some_and(|until| offset < *until)
+    }
+
+    pub(crate) fn set_excuses(&self, excuses: BTreeMap<String, i64>) {
+        *self.excuses.lock() = excuses;
+    }
+
+    pub(crate) fn take_excused(&self) -> Vec<String> {
+        Vec::from_iter(std::mem::take(&mut *self.excused.lock()))
+    }
+
+    /// Notes the stored positions of the waiting tables, whose rebuilds the checkpoint does not confirm.
+    pub(crate) fn note_behind(&self, behind: BTreeMap<String, i64>) {
+        *self.behind.lock() = behind;
     }
 
     /// Returns true if the record at `offset` is the begin mark of a rebuild of `table`.
@@ -160,6 +185,9 @@ impl Rebuilds {
         };
         if error.kind != ErrorKind::Data {
             return Err(error);
+        }
+        if self.is_excused(table, record.offset) {
+            self.excused.lock().insert(table.to_owned());
         }
         if self.replaces(table, record.offset) {
             return Ok(());

@@ -46,7 +46,9 @@ impl ReadRequester {
         let confirmed = rebuilds.confirmed_offset.load(Ordering::Acquire);
         for table in rebuilds.tables_where(|rebuild| rebuild.end.is_some_and(|end| end < confirmed))
         {
-            rebuilds.update(&table, None).await?;
+            if !rebuilds.behind.lock().contains_key(&table) {
+                rebuilds.update(&table, None).await?;
+            }
         }
 
         // The offset is read first, so that the list reflects every mark before it.

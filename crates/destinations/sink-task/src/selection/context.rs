@@ -6,8 +6,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use highwater_connector::definitions::Definitions;
 use highwater_connector::{
-    Attempt, AttemptContent, ConnectorError, Receipt, RemovalEvidence, SideTopics, SinkContext,
-    SinkRecord, SourceBarrier, TableDescription, TopicPartition,
+    Attempt, AttemptContent, Config, ConnectorError, Receipt, RemovalEvidence, SideTopics,
+    SinkContext, SinkRecord, SourceBarrier, TableDescription, TopicPartition,
 };
 use parking_lot::Mutex;
 
@@ -87,6 +87,14 @@ impl SinkContext for NarrowedContext {
 
     async fn record_time(&self, partition: &TopicPartition, from: i64) -> Result<Option<i64>> {
         self.inner.record_time(partition, from).await
+    }
+
+    async fn first_offset(&self, partition: &TopicPartition) -> Result<i64> {
+        self.inner.first_offset(partition).await
+    }
+
+    async fn current_config(&self) -> Option<Config> {
+        self.inner.current_config().await
     }
 
     async fn topic_id(&self, topic: &str) -> Result<Option<String>> {

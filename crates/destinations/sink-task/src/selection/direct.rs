@@ -27,6 +27,10 @@ impl DirectSelection {
         Self(Extent::Whole)
     }
 
+    pub(crate) const fn left_out() -> Self {
+        Self(Extent::LeftOut)
+    }
+
     pub(super) fn of(is_written: bool, decision: Option<&Arc<TableDecision>>) -> Self {
         Self(match decision {
             _ if !is_written => Extent::LeftOut,

@@ -1,14 +1,13 @@
 //! The parts of a selection that only a destination with `mode: events` has. No I/O.
 //!
-//! The setting `when` chooses the operations and changed columns that are sent for each table. A
-//! table *waits* while a pending review keeps its records from the sink. A *gap* is a record that
-//! tells the sink that it has not received some changes. The changes of a waiting table are
-//! reported by a gap, and so is a change for which a shaping rule fails.
+//! The setting `when` chooses the operations and changed columns that are sent for each table. A *gap*
+//! is a record that tells the sink that it has not received some changes. It replaces a change for which
+//! a shaping rule fails, once an operator has given that change up.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 
-use highwater_cdc::decode::{ChangeEvent, Operation};
-use highwater_cdc::rules::events::{When, is_event};
+use highwater_cdc::decode::ChangeEvent;
+use highwater_cdc::rules::events::When;
 use highwater_cdc::rules::shape::{ShapeError, TrailShaper, without_statements};
 use highwater_cdc::rules::{Aliases, Warning};
 use highwater_cdc::schema::CHANGES_REPLACED;
@@ -18,7 +17,7 @@ use highwater_connector::{LogRecord, TableKey};
 use super::selector::TableDecision;
 use super::{Selection, Selector};
 
-/// One task's `when` rules, and the losses that it has already reported.
+/// One task's `when` rules.
 pub(super) struct EventSelection {
     when: When,
     /// Builds the gap records.
@@ -28,11 +27,6 @@ pub(super) struct EventSelection {
     /// The warning for each table with an update that lacked an old value that `when` needs. Such
     /// an update is sent, because `when` cannot decide it.
     undecided: BTreeMap<String, String>,
-    /// The ids of the waiting tables that have had a gap for their changes in this run.
-    reported_changes: BTreeSet<String>,
-    /// The same for snapshot rows. Their gap is an event only with `begin: snapshot`, so it cannot
-    /// replace the gap for changes.
-    reported_snapshots: BTreeSet<String>,
 }
 
 impl EventSelection {
@@ -43,8 +37,6 @@ impl EventSelection {
             shaper: TrailShaper::new(selection.shape.clone()),
             aliases: HashMap::new(),
             undecided: BTreeMap::new(),
-            reported_changes: BTreeSet::new(),
-            reported_snapshots: BTreeSet::new(),
         })
     }
 
@@ -81,34 +73,6 @@ impl EventSelection {
             self.undecided.insert(decision.table.table.clone(), warning);
         }
         self.when.show(event, aliases)
-    }
-
-    /// Returns the reason for a gap if the record's table waits, and the loss has not been reported
-    /// yet.
-    ///
-    /// A gap for every row would slow the other tables down, so each table gets one for its changes
-    /// and one for its snapshot rows. Snapshot marks and the source's own gaps always get the
-    /// reason, and the caller then passes a mark on unchanged.
-    pub(super) fn unreported_wait(
-        &mut self,
-        selector: &Selector,
-        decision: &TableDecision,
-        record: &LogRecord,
-        event: &ChangeEvent<'_>,
-    ) -> Option<ShapeError> {
-        let reason = selector.waiting(decision)?;
-        // `insert` returns true only the first time. A change that `when` leaves out is no loss.
-        let is_unreported = match event.operation {
-            Operation::SnapshotBegin | Operation::SnapshotEnd | Operation::Gap => true,
-            Operation::Ddl => false,
-            Operation::SnapshotRow => self.reported_snapshots.insert(decision.id().to_owned()),
-            _ => {
-                is_event(record, event)
-                    && self.shows(selector, decision, event)
-                    && self.reported_changes.insert(decision.id().to_owned())
-            }
-        };
-        is_unreported.then(|| reason.clone())
     }
 
     /// Returns the gap record that reports the loss of `record`. Returns `None` if the record

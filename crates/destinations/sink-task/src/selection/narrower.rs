@@ -20,10 +20,10 @@
 //! Each transition of an [`Omission`] returns the new one, or `None` if the old one still holds. A
 //! snapshot's end mark clears what the copy lacked, unless something was lost while that snapshot ran.
 //!
-//! A table's stop is kept in three places. Its omission has `is_stopped`, which withholds its rows, also
-//! after a restart. `stops` has the error for the status, and `rebuilds` offers the operator a new read.
-//!
-//! A destination of events has no omissions. It receives a gap record in place of a lost change.
+//! A record that needs a review, or for which a rule fails, makes its table [wait](crate::waits). It is
+//! *lost* only if a requested read follows it. The table's omission then has `is_stopped`, which leaves
+//! out its rows until that read begins. A destination of events has no omissions, and receives a gap
+//! record in place of a lost change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -46,10 +46,11 @@ use super::awaited::AwaitedTables;
 use super::direct::DirectSelection;
 use super::events::EventSelection;
 use super::selector::TableDecision;
-use super::stops::{ShapeStops, append_fact};
+use super::stops::ShapeStops;
 use super::{
     EXCLUDED_COLUMNS, EXCLUDED_TABLES, INCLUDED_TABLES, Omission, Omissions, Selector, record,
 };
+use crate::facts::append_fact;
 use crate::{Reporter, Result};
 
 /// The most warnings that the status shows of each group: tables, unmatched rules and outdated names.
@@ -64,8 +65,10 @@ enum Admission {
     Filtered,
     /// The rules do not suit the table's definition, or an earlier record has failed.
     Stopped,
-    /// The record lacks a value that the rules need, or is an event of a table that waits for a review.
+    /// The record lacks a value that the rules need.
     Failed(Box<ShapeError>),
+    /// The record stays in the trail until its table is reviewed, or its rules are corrected.
+    Waits(Box<ShapeError>),
 }
 
 /// The effect of the selection on one record.
@@ -87,6 +90,13 @@ impl Narrowed {
 
     pub(crate) const fn is_written(&self) -> bool {
         matches!(self.admission, Admission::Written)
+    }
+
+    pub(crate) fn reason_to_wait(&self) -> Option<&ShapeError> {
+        match &self.admission {
+            Admission::Waits(error) => Some(error),
+            _ => None,
+        }
     }
 
     /// Returns the part of a direct copy that the sink receives, for the record that announces it.
@@ -336,9 +346,8 @@ impl Narrower {
     ) {
         let is_selected = match narrowed.admission {
             Admission::Written | Admission::Filtered => true,
-            // If the table waits for a review, an earlier record has already reported the gap.
             Admission::Unselected => false,
-            Admission::Stopped | Admission::Failed(_) => return,
+            Admission::Stopped | Admission::Failed(_) | Admission::Waits(_) => return,
         };
         // Without a shape, only `narrow` removes columns and statements.
         let is_edited = narrowed.record.is_some() && decision.shape.is_none();
@@ -405,6 +414,8 @@ impl Narrower {
             self.rewrite(&mut narrowed, record, &event, change, &decision)?;
         }
 
+        self.wait_unless_replaced(&mut narrowed, &decision, original.offset);
+
         // This precedes the next step, which turns a lost event into a written gap record. That
         // result must not be cached.
         self.remember(record, &event, &decision, &narrowed);
@@ -427,11 +438,10 @@ impl Narrower {
     ) -> Narrowed {
         // `decision.is_selected` is not enough, because a later rename may have excluded the table.
         let mut narrowed = Narrowed::whole(self.selector.lock().admits(decision));
-        // A table that waits for a review is unselected. Its first lost event fails instead, and so becomes a gap record.
-        if let Some(reason) = self.unreported_wait(decision, record, event) {
-            narrowed.admission = Admission::Failed(Box::new(reason));
+        let has_rows = event.envelope.before.or(event.envelope.after).is_some();
+        if let Some(reason) = self.selector.lock().waiting(decision, has_rows) {
+            narrowed.admission = Admission::Waits(Box::new(reason.clone()));
         }
-
         if narrowed.is_written()
             && let Some(field) = JournalField::of(event)
             && !self.selector.lock().selects_field(&field)
@@ -496,15 +506,24 @@ impl Narrower {
         Ok(())
     }
 
-    /// Returns the reason for a gap record, if the table waits for a review and the destination of
-    /// events has had no gap for it yet. No later snapshot can restore the changes that it misses.
-    fn unreported_wait(
-        &mut self,
-        decision: &TableDecision,
-        record: &LogRecord,
-        event: &ChangeEvent<'_>,
-    ) -> Option<ShapeError> {
-        self.events.as_mut()?.unreported_wait(&self.selector.lock(), decision, record, event)
+    /// Lets a record that cannot be delivered wait, unless a read follows that replaces it.
+    fn wait_unless_replaced(&self, narrowed: &mut Narrowed, decision: &TableDecision, offset: i64) {
+        let table = &decision.table.table;
+        let rebuilds = &self.reporter.rebuilds;
+        let error = match (&narrowed.admission, &decision.shape) {
+            (Admission::Failed(error), _) => &**error,
+            (Admission::Stopped, Some(Err(error))) => error,
+            (Admission::Waits(_), _) if rebuilds.replaces(table, offset) => {
+                narrowed.admission = Admission::Unselected;
+                return;
+            }
+            _ => return,
+        };
+
+        if !rebuilds.replaces(table, offset) {
+            narrowed.admission = Admission::Waits(Box::new(error.clone()));
+            rebuilds.note_stop(table);
+        }
     }
 
     /// Gives a destination of events a gap record in place of a change that its rules fail for.
@@ -592,14 +611,10 @@ impl Narrower {
                 };
                 self.store_omission(new, &mut changed);
             }
-            Admission::Stopped => self.note_lost(decision, *operation, offset, &mut changed),
-            Admission::Failed(error) => {
-                // The status needs no error if a requested snapshot follows the record.
-                if !self.reporter.rebuilds.replaces(&decision.table.table, offset) {
-                    self.stops.interrupt(decision, ShapeError::clone(error));
-                }
+            Admission::Stopped | Admission::Failed(_) => {
                 self.note_lost(decision, *operation, offset, &mut changed);
             }
+            Admission::Waits(_) => {}
         }
         changed.into()
     }
@@ -615,9 +630,6 @@ impl Narrower {
         let has_copy = self.copies.contains(id);
         if !has_copy {
             self.copies.insert(id.to_owned());
-        }
-        if operation == Operation::SnapshotBegin {
-            self.stops.resume(decision);
         }
 
         // A change of the rules is stored first, because it discards the running snapshot. A begin
@@ -666,6 +678,11 @@ impl Narrower {
         }
     }
 
+    /// Returns true if [`Self::add_facts`] reports that a table's rules fail, or that it needs a review.
+    pub(crate) fn reports_rules_of(&self, table: &str) -> bool {
+        self.stops.contains(table) || self.selector.lock().awaits_review(table)
+    }
+
     /// Adds to a task's facts. `committed` are the omissions that the target has confirmed.
     pub(crate) fn add_facts(&self, committed: &Omissions, facts: &mut Vec<Fact>) {
         let selector = self.selector.lock();
@@ -691,13 +708,13 @@ impl Narrower {
             let held_fields = selector.unreleasable_fields(omission);
             warnings.extend(held_fields.iter().map(|it| held_field_warning(it)));
             let Some(table) = selector.unfilled(omission) else { continue };
-            append_fact(facts, "tables_unfilled", ", ", table);
+            append_fact(facts, "tables_unfilled", table);
             if self.stops.contains(table) || rebuilds.is_requested(table) {
                 continue;
             }
 
             let text = if omission.is_stopped {
-                append_fact(facts, "tables_stopped", ", ", table);
+                append_fact(facts, "tables_stopped", table);
                 format!(
                     "table {table} is stopped, because its rules did not suit an earlier change; read \
                      it again, {DISCARDS}: {repair}"
@@ -726,10 +743,6 @@ impl Narrower {
 
         let of_names = self.warnings.iter().take(MAX_GROUP_WARNINGS).cloned();
         warnings.extend(of_names.map(|it| CodedWarning::general(warning_code::RULE_OUTDATED, it)));
-        let shapes = selector.current().filter_map(|decision| decision.bound_shape());
-        for (column, text) in shapes.flat_map(shape::TableShape::unreviewed_columns) {
-            warnings.push(CodedWarning::new(warning_code::NEEDS_REVIEW, [column], text.clone()));
-        }
         for warning in warnings {
             warning.report(facts);
         }

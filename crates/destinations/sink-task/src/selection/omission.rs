@@ -40,6 +40,8 @@ pub(crate) struct Omission {
 impl Omission {
     pub(crate) fn parse_all(stored: &[String]) -> Omissions {
         let parsed = stored.iter().filter_map(|json| serde_json::from_str::<Self>(json).ok());
+        // The position of a waiting table is stored among the omissions, and has no id.
+        let parsed = parsed.filter(|omission| !omission.id.is_empty());
         parsed.map(|omission| (omission.id.clone(), omission)).collect()
     }
 

@@ -301,27 +301,13 @@ fn a_concealed_mask_key_serves_commands_but_no_sink() {
 }
 
 #[test]
-fn a_waiting_table_gets_one_gap_for_its_events() {
+fn only_a_listed_table_waits_for_a_review() {
     let tables = [table("a", 1, "s.a", 1, "1:id"), table("b", 1, "s.b", 1, "1:id")];
     let rules = r#"{"*":{"new":"hold","reviewed":{"s.earlier":["id"]}}}"#;
     let config = Config::default().with("shape", rules).with(EXCLUDED_TABLES, "s.b");
-    let selection = Selection::read(&config).unwrap().for_events(When::default());
-    let mut events = events::EventSelection::of(&selection).unwrap();
-    let mut selector = Selector::new(selection);
+    let mut selector = Selector::new(Selection::read(&config).unwrap());
     selector.update(&tables);
 
-    let record =
-        record(r#"{"before":null,"after":{"id":1},"source":{"schema":"s","table":"a"},"op":"c"}"#);
-    for (name, operation, has_gap) in [
-        ("s.a", Operation::SnapshotRow, true),
-        ("s.a", Operation::SnapshotRow, false),
-        ("s.a", Operation::Insert, true),
-        ("s.a", Operation::Delete, false),
-        ("s.b", Operation::Insert, false),
-    ] {
-        let decision = selector.decision(name, None).unwrap();
-        let change = ChangeEvent { operation, ..event(&record) };
-        let reason = events.unreported_wait(&selector, decision, &record, &change);
-        assert_eq!(reason.is_some(), has_gap, "{name} {operation:?}");
-    }
+    let waits = |name| selector.waiting(selector.decision(name, None).unwrap(), true).is_some();
+    assert_eq!([waits("s.a"), waits("s.b")], [true, false]);
 }

@@ -2,7 +2,9 @@
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod histories;
 mod memory;
+mod model;
 mod task;
 
 use std::time::Duration;

@@ -11,8 +11,8 @@ use highwater_connector::{
 };
 use highwater_sink_conformance::Subject;
 use highwater_sink_task::{
-    Claim, CommitPolicy, Decoded, Destination, Entry, ErrorCodes, Reader, Reporter, Round, Store,
-    Written,
+    Abilities, Claim, CommitPolicy, CopySink, Decoded, Entry, ErrorCodes, Reader, Reporter, Round,
+    TableStore, Written,
 };
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -100,9 +100,9 @@ impl Memory {
 }
 
 #[async_trait]
-impl Store for Memory {
+impl CopySink for Memory {
     type Reader = ChangeReader;
-    type Destination = Writer;
+    type Store = Writer;
 
     const ERRORS: ErrorCodes = ErrorCodes::new("INTERRUPTED", "LOST", "the committed rows");
 
@@ -172,8 +172,16 @@ pub(crate) struct Writer {
 }
 
 #[async_trait]
-impl Destination for Writer {
+impl TableStore for Writer {
     type Item = Option<Change>;
+
+    fn abilities(&self) -> Abilities {
+        Abilities { keeps_current_rows: true, keeps_transactions: true }
+    }
+
+    async fn note_gap(&mut self, table: &str, _round: &mut Round) -> Result<()> {
+        panic!("no scenario lets {table} wait")
+    }
 
     async fn write(
         &mut self,
@@ -210,7 +218,7 @@ impl Subject for Memory {
         self.committed = Arc::default();
     }
 
-    fn store(&self) -> impl Store {
+    fn store(&self) -> impl CopySink {
         self.clone()
     }
 

@@ -8,7 +8,7 @@ use highwater_connector::{
     ConnectorError, HW_HEADER, LogRecord, NEW_KEY_HEADER, Receipt, SinkContext, SinkOffsets,
     SinkRecord, SinkTask, TopicPartition,
 };
-use highwater_sink_task::{ApplyTask, CommitPolicy};
+use highwater_sink_task::{CommitPolicy, CopyTask};
 use tokio::time::sleep;
 
 use crate::memory::{Memory, Result};
@@ -38,8 +38,8 @@ impl SinkContext for Context {
 }
 
 /// Returns a task that reads the topics `a` and `b`.
-async fn open(store: &Memory) -> ApplyTask<Memory> {
-    let mut task = ApplyTask::new(store.clone());
+async fn open(store: &Memory) -> CopyTask<Memory> {
+    let mut task = CopyTask::new(store.clone());
     task.start(Arc::new(Context)).await.unwrap();
     task.open(&["a", "b"].map(|topic| (TopicPartition::new(topic, 0), 0)).into()).await.unwrap();
     task
@@ -61,7 +61,7 @@ fn delete(topic: &str, offset: i64, count: u32) -> SinkRecord {
 }
 
 /// Lets the writer finish its work, and returns the confirmed offsets.
-async fn confirmed(task: &ApplyTask<Memory>) -> Vec<i64> {
+async fn confirmed(task: &CopyTask<Memory>) -> Vec<i64> {
     sleep(Duration::from_millis(1)).await;
     task.progress(&SinkOffsets::new()).unwrap().confirmed.into_values().collect()
 }

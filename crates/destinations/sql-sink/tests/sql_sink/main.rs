@@ -6,7 +6,7 @@
 
 use highwater_connector::{ConfigKey, Importance, KeyType, SinkConnector as _, keys};
 use highwater_sink_conformance::{self as conformance, Scenario, Subject};
-use highwater_sink_task::Store;
+use highwater_sink_task::CopySink;
 use highwater_sql_sink::SqlSinkConnector;
 use highwater_testkit::{PostgresServer, mysql};
 use tokio_postgres::Client;
@@ -17,7 +17,7 @@ const WORKER_KEYS: &[ConfigKey] = &keys! {
     "name": KeyType::String, None, Importance::High;
 };
 
-fn store(url: &str) -> impl Store + use<> {
+fn store(url: &str) -> impl CopySink + use<> {
     let values = [("name", "copy"), ("connection.url", url), ("schema.evolution", "follow")];
     let values = values.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
     let sink = SqlSinkConnector::new();
@@ -37,7 +37,7 @@ impl Subject for Postgres {
             .unwrap();
     }
 
-    fn store(&self) -> impl Store {
+    fn store(&self) -> impl CopySink {
         let port = PostgresServer::shared().port;
         store(&format!("postgres://postgres:secret@127.0.0.1:{port}/{}", self.database))
     }
@@ -60,7 +60,7 @@ impl Subject for MySql {
         self.session = self.server.database();
     }
 
-    fn store(&self) -> impl Store {
+    fn store(&self) -> impl CopySink {
         store(&format!("mysql://root@127.0.0.1:{}/{}", self.server.port, self.session.database))
     }
 

@@ -20,7 +20,7 @@ use highwater_pipeline_traits::kind::Kinds;
 use highwater_reports::{PipelineConditions, file_terms};
 use highwater_storage::{Log, LogError, Opening, PartitionState, TopicInfo};
 use highwater_streams::Streams;
-use highwater_worker::{Worker, acknowledgements};
+use highwater_worker::Worker;
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
@@ -89,8 +89,7 @@ impl Doctor {
         findings.extend(self.worker.examine().await);
         super::operations::add_file_problems(&self.worker, &mut findings);
         cutover::correct(&mut findings, &self.worker, &self.kinds).await;
-        let acknowledged = acknowledgements(&self.worker);
-        findings.extend(self.streams.examine(&acknowledged).await);
+        findings.extend(self.streams.examine().await);
 
         for file in file_terms(&self.worker, session) {
             findings.iter_mut().for_each(|finding| file.reword_finding(finding));

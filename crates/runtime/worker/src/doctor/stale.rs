@@ -38,8 +38,7 @@ pub(super) async fn of_report(herder: &Herder, name: &str) -> Option<Finding> {
 fn of_sink(task: &Status) -> Option<Finding> {
     // A snapshot cannot fix a table that a record or an error has stopped.
     if let Some((what, remedy)) = fact(task, "table_failure").zip(fact(task, "table_remedy")) {
-        let effect =
-            "readers get the table's last version, and the destination's position does not advance";
+        let effect = "readers get the table's last version, and the log keeps its later changes";
         return Some(Finding::new(
             Severity::Warning,
             "TABLE_STALE",

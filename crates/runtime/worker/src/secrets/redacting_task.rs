@@ -165,6 +165,10 @@ impl SinkTask for Redacting<Box<dyn SinkTask>> {
         })
     }
 
+    fn needs_reopening(&self) -> bool {
+        self.inner.needs_reopening()
+    }
+
     fn set_paused(&mut self, paused: bool) {
         self.inner.set_paused(paused);
     }
@@ -206,6 +210,10 @@ impl SinkContext for Redacting<Arc<dyn SinkContext>> {
 
     fn note_attempt(&self, attempt: Attempt, content: AttemptContent) {
         self.inner.note_attempt(self.redactor.attempt(attempt), content);
+    }
+
+    async fn first_offset(&self, partition: &TopicPartition) -> Result<i64, ConnectorError> {
+        self.inner.first_offset(partition).await
     }
 
     async fn current_config(&self) -> Option<Config> {

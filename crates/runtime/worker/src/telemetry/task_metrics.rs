@@ -171,6 +171,8 @@ pub(crate) struct TaskMetrics {
     /// A sink's partitions, with the offsets of its target's checkpoints if it has any. The group's
     /// offsets can be ahead of those, because they pass skipped records before the target does.
     pub(crate) confirmed: Mutex<BTreeMap<TopicPartition, Option<i64>>>,
+    /// The first offset of its trail that a sink's waiting tables need. It precedes `confirmed`.
+    pub(crate) needed_from: Level,
     /// The offset after the last record that a sink has accepted from each partition.
     pub(crate) accepted: Mutex<BTreeMap<TopicPartition, i64>>,
     pub(crate) attempts: Mutex<Attempts>,

@@ -4,13 +4,12 @@ use highwater_connector::remedy::RESUME;
 use highwater_connector::{
     ConnectorError, Finding, Hold, SOURCE_BUSY, Severity, SourceOffset, advice,
 };
-use highwater_database::{Engine, Service, TakesEffect, tls_fallback_warning};
+use highwater_database::{Engine, Service, TakesEffect};
 
 use crate::catalog::Catalog;
 use crate::error::code;
 use crate::offset::{State, StoredOffset};
 use crate::preflight::plan::PublicationPlan;
-use crate::preflight::retained_wal::WalRetention;
 use crate::preflight::start_decision::{Slot, invalidation, slot_without_offset};
 use crate::preflight::{self, WalSenders, role};
 use crate::settings::{Adopt, Settings};
@@ -86,8 +85,8 @@ async fn findings(
             .map(retention_finding),
     );
     // No limit is PostgreSQL's default, and harmless while the slot is read.
-    let is_unread = slot.as_ref().is_some_and(|slot| slot.active_pid.is_none());
-    findings.extend(retention.as_ref().filter(|_| is_unread).and_then(unlimited_retention_finding));
+    let is_unread = is_streamed && slot.as_ref().is_none_or(|slot| slot.active_pid.is_none());
+    findings.extend(unlimited_retention_finding(capacity.slot_limit_mb).filter(|_| is_unread));
     if let Some(service) = capacity.service {
         findings.iter_mut().for_each(|finding| adapt_to_service(finding, service, &usage));
     }
@@ -100,7 +99,6 @@ async fn findings(
             .map(|it| publication_finding(settings, it)),
     );
     findings.extend(preflight::server_warnings(settings, &capacity));
-    findings.extend(tls_fallback_warning(&settings.login, "source"));
     findings.extend(preflight::stall(settings, &capacity));
     findings.extend(preflight::extension_note(settings));
     if is_ready {
@@ -174,7 +172,7 @@ fn adapt_to_service(finding: &mut Finding, service: Service, usage: &WalSenders)
         }
         code::WAL_UNLIMITED => {
             let steps = service.set(Engine::Postgres, LIMIT, "51200", TakesEffect::AtOnce);
-            format!("decide which risk to accept; for a limit, {steps}")
+            format!("choose a limit that fits its disk, and {steps}")
         }
         code::SENDERS_FULL => {
             let more = (usage.senders + 10).to_string();
@@ -198,17 +196,18 @@ fn retention_finding(hold: Hold) -> Finding {
     Finding::new(Severity::Warning, code::WAL_HELD, hold.says, reason, hold.remedy)
 }
 
-fn unlimited_retention_finding(retention: &WalRetention) -> Option<Finding> {
-    retention.limit.is_none().then(|| {
-        Finding::new(
+fn unlimited_retention_finding(limit_mb: Option<i64>) -> Option<Finding> {
+    const SQL: &str = "ALTER SYSTEM SET max_slot_wal_keep_size = '50GB'; SELECT pg_reload_conf()";
+    limit_mb.is_none().then(|| {
+        let finding = Finding::new(
             Severity::Note,
             code::WAL_UNLIMITED,
-            "max_slot_wal_keep_size is -1: an unread slot retains WAL without limit",
-            "a pipeline that is stopped for a long time can fill the server's disk; with a limit, the slot \
-             is invalidated instead and a new snapshot is required",
-            advice!("decide which risk to accept; to set a limit: <sql>ALTER SYSTEM SET max_slot_wal_keep_size = '50GB'; \
-             SELECT pg_reload_conf()</sql>"),
-        )
+            "without max_slot_wal_keep_size, the slot of a stopped pipeline can fill the database's disk",
+            "with a limit, the slot is invalidated instead, and the tables are read again",
+            advice!("choose a limit that fits that disk, as in <sql>{SQL}</sql>"),
+        );
+        // One line each, because ALTER SYSTEM cannot share a transaction.
+        Finding { sql: Some(format!("{};", SQL.replace("; ", ";\n")).into()), ..finding }
     })
 }
 
@@ -265,11 +264,7 @@ mod tests {
         assert_eq!(codes(senders_finding(&full, None)), [code::SENDERS_FULL]);
         let read = Slot { active_pid: Some(1), ..slot("reserved") };
         assert_eq!(codes(senders_finding(&full, Some(&read))), [""; 0]);
-        assert_eq!(
-            codes(unlimited_retention_finding(&WalRetention::default())),
-            [code::WAL_UNLIMITED]
-        );
-        let bounded = WalRetention { limit: Some(1), ..WalRetention::default() };
-        assert_eq!(codes(unlimited_retention_finding(&bounded)), [""; 0]);
+        assert_eq!(codes(unlimited_retention_finding(None)), [code::WAL_UNLIMITED]);
+        assert_eq!(codes(unlimited_retention_finding(Some(1))), [""; 0]);
     }
 }

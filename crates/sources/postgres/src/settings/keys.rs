@@ -61,8 +61,9 @@ fn tls_keys() -> Vec<ConfigKey> {
     use Importance::Medium;
     use KeyType::{Choice, Path};
     keys! {
-        /// As in libpq. disable: no TLS. prefer: TLS if the server supports it, otherwise
-        /// unencrypted. require: TLS without verifying the server; with database.sslrootcert, the
+        /// As in libpq. disable: no TLS. prefer: TLS if the server offers it, otherwise
+        /// unencrypted; unlike in libpq, a failed handshake is an error beyond loopback.
+        /// require: TLS without verifying the server; with database.sslrootcert, the
         /// same as verify-ca. verify-ca: the server certificate must be signed by a CA in
         /// database.sslrootcert. verify-full: the certificate must also have database.hostname as a
         /// subject alternative name. TLS is never used on a Unix socket.

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_connector::{ErrorKind, Retry, Severity};
+use highwater_connector::{ErrorKind, Retry};
 use highwater_postgres::code;
 use highwater_testkit::{Authority, Certificate, KeyType, Oddity, PostgresServer, PrivateKey};
 use tempfile::TempDir;
@@ -178,7 +178,7 @@ async fn old_certificates_encrypt_and_bind_the_channel_but_cannot_be_verified() 
 
 #[tokio::test]
 #[ignore = "slow: starts its own server"]
-async fn a_fallback_to_clear_text_warns_in_the_checks_and_the_status() {
+async fn a_failed_handshake_falls_back_to_clear_text_on_loopback() {
     let server = PostgresServer::start();
     let mut rig = Rig::on(&server, "create table t(id int primary key)").await;
     rig.sql("alter system set ssl_max_protocol_version = 'TLSv1.2'").await;
@@ -187,14 +187,9 @@ async fn a_fallback_to_clear_text_warns_in_the_checks_and_the_status() {
     for (ciphers, falls_back) in [("ECDHE-ECDSA-AES128-SHA256", true), ("HIGH", false)] {
         rig.sql(&format!("alter system set ssl_ciphers = '{ciphers}'")).await;
         serve(&server, &certificate).await;
-        let findings = rig.examine().await.unwrap();
-        let finding = findings.iter().find(|it| it.code == code::TLS_HANDSHAKE);
-        assert_eq!(finding.map(|it| it.severity), falls_back.then_some(Severity::Warning));
-
         rig.started().await;
         rig.settle().await;
         assert_eq!(encrypted(&rig).await, Some((!falls_back).to_string()));
-        assert_eq!(rig.warnings().contains("not encrypted"), falls_back, "{}", rig.warnings());
         stopped(&mut rig).await;
     }
 }
@@ -210,7 +205,6 @@ async fn prefer_connects_without_tls_if_only_that_is_allowed() {
     rig.started().await;
     rig.settle().await;
     assert_eq!(encrypted(&rig).await.as_deref(), Some("false"));
-    assert!(rig.warnings().contains("rejects this user's login over TLS"), "{}", rig.warnings());
     stopped(&mut rig).await;
 
     // The second attempt has the more useful error.

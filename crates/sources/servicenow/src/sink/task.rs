@@ -182,6 +182,7 @@ impl SinkTask for WritingTask {
         let now = Instant::now();
         let is_held = |work: &Work| work.wait.as_ref().is_some_and(|it| it.held_until > Some(now));
         Some(SinkProgress {
+            needed_from: None,
             confirmed: lanes.durable(accepted),
             unconfirmed: Some(lanes.waiting),
             steps: 0,

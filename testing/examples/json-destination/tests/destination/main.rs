@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use highwater_example_destination::JsonStore;
 use highwater_keyed_sink::keyed::KeyedSink;
 use highwater_sink_conformance::{self as conformance, Scenario, Subject};
-use highwater_sink_task::Store;
+use highwater_sink_task::CopySink;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -28,7 +28,7 @@ impl Subject for Folder {
         *self = Self::new();
     }
 
-    fn store(&self) -> impl Store {
+    fn store(&self) -> impl CopySink {
         KeyedSink::new("copy", JsonStore::new(self.file())).with_keyless_tables()
     }
 

@@ -162,7 +162,7 @@ impl SourceHandover<'_> {
             && is_active(self.api, sink).await?
         {
             let drained = tokio::time::timeout(DRAIN_TIMEOUT, confirmed(self.api, sink, end)).await;
-            if !matches!(drained, Ok(Ok(()))) {
+            if !matches!(drained, Ok(Ok(_))) {
                 self.log.warn(&format!("{sink} may lack the last changes of the old database"));
             }
         }

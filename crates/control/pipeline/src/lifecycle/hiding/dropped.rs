@@ -97,7 +97,7 @@ impl DroppedNames {
             // A table stays selected until the copy has reached the barrier, or its last changes would be lost.
             if !removal.entries.tables.is_empty() {
                 let waiting = Box::pin(confirmed(context.api, &removal.part, reached.offset));
-                if !matches!(timeout_at(deadline, waiting).await, Ok(Ok(()))) {
+                if !matches!(timeout_at(deadline, waiting).await, Ok(Ok(_))) {
                     removal.entries.tables.clear();
                 }
             }

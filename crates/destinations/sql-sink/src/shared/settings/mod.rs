@@ -91,7 +91,8 @@ impl SchemaCopy {
             _ => CopyLevel::None,
         };
         let stored = BTreeSet::from_iter(config.list(REVIEW_RESULT).into_iter().map(str::to_owned));
-        let reviewed = tokio::sync::OnceCell::new_with((!stored.is_empty()).then_some(stored)).into();
+        let reviewed =
+            tokio::sync::OnceCell::new_with((!stored.is_empty()).then_some(stored)).into();
         if config.text("schema.source") == "connector" {
             return Ok(Self { level, source: None, uses_connector: true, reviewed });
         }

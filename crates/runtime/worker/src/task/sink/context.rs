@@ -220,6 +220,12 @@ impl SinkContext for WorkerSinkContext {
         Ok(found.await.map_err(|error| log_error(&error))?.map(|record| record.timestamp))
     }
 
+    async fn first_offset(&self, partition: &TopicPartition) -> Result<i64, ConnectorError> {
+        let spec = OffsetSpec::Earliest;
+        let found = self.cluster.reader.list_offset(&partition.topic, partition.partition, spec);
+        Ok(found.await.map_err(|error| log_error(&error))?.map_or(0, |first| first.offset))
+    }
+
     async fn topic_id(&self, topic: &str) -> Result<Option<String>, ConnectorError> {
         let described = self.cluster.admin.describe_topic(topic).await;
         Ok(described.map_err(|error| log_error(&error))?.map(|topic| topic.id.to_string()))

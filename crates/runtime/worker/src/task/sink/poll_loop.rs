@@ -2,6 +2,7 @@
 //! offsets that the sink reports as durable.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -189,7 +190,27 @@ impl RunningSink {
         Some(ConnectorError { retry: Retry::Never, remedy, ..error })
     }
 
+    /// Closes the partitions and opens them again, as a rebalance would.
+    async fn reopen(&mut self) -> Result<(), ConnectorError> {
+        self.batch.clear();
+        self.context.settle().await?;
+        self.flush().await?;
+        let offsets = self.context.tracker().durable();
+        self.release_partitions(offsets.keys().cloned().collect()).await;
+
+        // The log frees nothing until the sink has chosen its offset.
+        self.context.meter.is_starting.store(true, Ordering::Release);
+        for (partition, offset) in &offsets {
+            self.consumer.seek(partition, *offset);
+        }
+        self.handle_polled(Polled::Assigned(offsets)).await
+    }
+
     async fn poll_once(&mut self) -> Result<(), ConnectorError> {
+        // A partition whose start is not known yet is not among the tracker's.
+        if !self.starts.is_waiting() && self.task.needs_reopening() {
+            self.reopen().boxed().await?;
+        }
         self.rewind();
         self.take_starts(POLL).await?;
         self.context.collect().await?;
@@ -316,6 +337,10 @@ impl RunningSink {
             if !self.consumer.seek(&partition, offset) {
                 tracing::warn!(%partition, offset, "cannot rewind a partition that is not assigned to this task");
                 continue;
+            }
+            // Going back to an earlier generation is no move of the source.
+            if self.context.tracker().accepted().get(&partition).is_some_and(|it| offset < *it) {
+                self.generations.remove(&partition);
             }
             self.batch.forget(&partition);
             self.context.tracker().rewind(&partition, offset);

@@ -51,6 +51,7 @@ impl RunningSink {
         if self.consumer.is_assigned() {
             let checkpoint = |at| progress.as_ref()?.confirmed.get(at).copied();
             let confirmed = accepted.keys().map(|at| (at.clone(), checkpoint(at)));
+            self.context.meter.needed_from.set(progress.as_ref().and_then(|it| it.needed_from));
             *self.context.meter.confirmed.lock() = confirmed.collect();
             self.context.meter.accepted.lock().clone_from(&accepted);
         }
