@@ -28,6 +28,8 @@ class Database(ABC):
     columns: tuple[Column, ...] = COLUMNS
     # Whether the source reads the present rows instead of a log. Its file must name each table.
     is_polled = False
+    # Whether a change has the name that its table had at the commit, instead of when the change is read.
+    logs_table_names = True
     key_changes = KeyChanges.WITH_VALUES
     # The types of the columns of `typed.py`, for those that the source has.
     other_types: Mapping[str, str] = {}

@@ -77,7 +77,8 @@ class RedisDocuments(RedisCopy):
         database = self.site.database
         join = Join(self.model, self.rule, database.join_column, has_text_keys=database.is_polled)
         faults = super().faults_of(strings, tables)
-        for name in tables:
+        # A document has rows of both tables, so it is outdated while either of them waits.
+        for name in tables if {self.rule.items, self.rule.parts} <= set(tables) else ():
             prefix = f"{self.rule.target_name(self.model, name)}:"
             documents = [json.loads(value) for key, value in strings.items() if key.lower().startswith(prefix)]
             faults += join.faults(name, documents)

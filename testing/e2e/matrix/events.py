@@ -18,7 +18,7 @@ from testing.e2e.matrix.model import Type, Write, column
 from testing.e2e.matrix.pipeline import PREREQUISITE, CommandFailed, Pipeline
 from testing.e2e.matrix.rules import Rule
 from testing.e2e.matrix.sources import UNLOGGED_CASCADES
-from testing.e2e.matrix.target import PIPELINE
+from testing.e2e.matrix.target import PIPELINE, STOPPED
 from testing.e2e.matrix.workload import ITEMS, PARTS, KeyChanges
 
 # Too long and too random for PostgreSQL to keep it in the row.
@@ -28,7 +28,6 @@ DELETED_IN_GAP = range(100, 230)
 # In seconds. The time that a source gets to notice a cancellation, in each attempt.
 CANCEL_PAUSES = (0.3, 1, 3, 10, 30, 90)
 WAITS = "for a review"
-STOPPED = "SHAPE_NOT_APPLICABLE"
 
 
 def first_copy(pipeline: Pipeline, _: Judge) -> None:
@@ -45,8 +44,8 @@ def alter(step: Callable[[str], model.Definition], pipeline: Pipeline, _: Judge)
         pipeline.define(step(rule.items))
 
 
-def alter_named(step: Callable[[str], model.Definition], pipeline: Pipeline, judge: Judge) -> None:
-    """Changes a column or table that concerns the rules. The rules must hold before the file is brought up to date."""
+def alter_named_column(step: Callable[[str], model.Definition], pipeline: Pipeline, judge: Judge) -> None:
+    """Changes a column that concerns the rules. The rules must hold before the file is brought up to date."""
     alter(step, pipeline, judge)
     pipeline.write_all_tables()
     judge.await_data()
@@ -162,8 +161,16 @@ def truncate(pipeline: Pipeline, _: Judge) -> None:
             pipeline.write(pipeline.workload.fill(rule, rule.items, ITEMS[10:]))
 
 
-def rename_table(table: str) -> model.RenameTable:
-    return model.RenameTable(table, table.replace("_items", "_wares"))
+def rename_table(pipeline: Pipeline, judge: Judge) -> None:
+    """The rules must hold before the file has the new name."""
+    with pipeline.lock:
+        if not pipeline.database.logs_table_names:
+            judge.await_data()
+        for rule in pipeline.rules:
+            pipeline.define(model.RenameTable(rule.items, f"{rule.name}_wares"))
+    pipeline.write_all_tables()
+    judge.await_data()
+    pipeline.apply()
 
 
 def keep_long_value(pipeline: Pipeline, judge: Judge) -> None:
@@ -312,7 +319,7 @@ EVENTS = (
     Event(
         "add-generated-column",
         "A generated column is added",
-        partial(alter_named, partial(model.AddColumn, column=column("echo", repeats="secret"))),
+        partial(alter_named_column, partial(model.AddColumn, column=column("echo", repeats="secret"))),
     ),
     Event("widen-column", "A column is widened", widen),
     Event(
@@ -335,18 +342,18 @@ EVENTS = (
     Event(
         "rename-column",
         "A column is renamed",
-        partial(alter_named, partial(model.RenameColumn, column="title", name="heading")),
+        partial(alter_named_column, partial(model.RenameColumn, column="title", name="heading")),
     ),
     Event(
         "rename-hidden-column",
         "A hidden column is renamed",
-        partial(alter_named, partial(model.RenameColumn, column="pin", name="tan")),
+        partial(alter_named_column, partial(model.RenameColumn, column="pin", name="tan")),
     ),
-    Event("drop-column", "A column is dropped", partial(alter_named, partial(model.DropColumn, column="spare"))),
+    Event("drop-column", "A column is dropped", partial(alter_named_column, partial(model.DropColumn, column="spare"))),
     Event(
         "drop-hidden-column",
         "A hidden column is dropped",
-        partial(alter_named, partial(model.DropColumn, column="pin")),
+        partial(alter_named_column, partial(model.DropColumn, column="pin")),
     ),
     Event("reused-column-name", "A new column takes the name of a tested one", reuse_column_name),
     Event("typed-columns", "Columns of many types are added", add_typed_columns),
@@ -376,7 +383,7 @@ EVENTS = (
         causes=AFTER_A_GAP,
         loses_changes=True,
     ),
-    Event("rename-table", "A table is renamed", partial(alter_named, rename_table)),
+    Event("rename-table", "A table is renamed", rename_table),
     # It is the last event, because its foreign keys stay.
     Event(
         "cascade",

@@ -84,6 +84,10 @@ class Pipeline:
         excluded = [entry for rule in self.rules for entry in rule.source_exclusions(self.model)]
         source = self.database.keys() | ({"exclude_columns": excluded} if excluded else {})
         destinations = {it.name: it.keys() | it.rule.keys(self.model, self.database.key_column) for it in targets}
+        for keys in destinations.values():
+            # A poll has no old values, so the plan refuses a condition whose readers may see no other keys.
+            if self.database.is_polled and "where" in keys:
+                keys["other_keys"] = "send"
         self.file.write_text(json.dumps({"name": PIPELINE, "source": source, "destinations": destinations}, indent=1))
 
     def refusal(self, targets: Iterable[Target]) -> str:

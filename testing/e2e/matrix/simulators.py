@@ -21,6 +21,7 @@ class SqlServer(SqlDatabase):
 
     schema = "dbo"
     begin = "BEGIN TRANSACTION"
+    logs_table_names = False
 
     def __init__(self, stack: ExitStack, folder: Path) -> None:
         self.double = Double(folder)

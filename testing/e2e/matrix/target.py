@@ -14,6 +14,8 @@ from testing.e2e.matrix.servers import Servers
 from testing.support.server import Server
 
 PIPELINE = "shop"
+# The code of a table that does not suit its rules.
+STOPPED = "SHAPE_NOT_APPLICABLE"
 QUICK_RETRIES = {"errors.retry.delay.max.ms": 1000}
 
 
