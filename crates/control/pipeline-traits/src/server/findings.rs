@@ -79,26 +79,23 @@ pub fn prerequisites_of(
     findings: &[Value],
     next: impl Into<Remedy>,
 ) -> Result<(), CommandError> {
-    refuse_errors(role, findings, &[], &[], next.into())
+    refuse_errors(role, findings, &[], next.into())
 }
 
 /// Fails as [`prerequisites`] does. The error also lists the warnings, so that a new pipeline is not
-/// degraded after the operator has followed it, and the notes that advise SQL.
+/// degraded after the operator has followed it.
 pub fn prerequisites_and_warnings(
     findings: &[Value],
     next: impl Into<Remedy>,
 ) -> Result<(), CommandError> {
-    let others = findings.iter().map(ReportedFinding::of).filter(|it| !it.is_error());
-    let (warnings, mut notes): (Vec<_>, Vec<_>) = others.partition(ReportedFinding::is_warning);
-    notes.retain(|note| note.sql.is_some());
-    refuse_errors("source", findings, &warnings, &notes, next.into())
+    let warnings = findings.iter().map(ReportedFinding::of).filter(ReportedFinding::is_warning);
+    refuse_errors("source", findings, &Vec::from_iter(warnings), next.into())
 }
 
 fn refuse_errors(
     role: &str,
     findings: &[Value],
     warnings: &[ReportedFinding],
-    notes: &[ReportedFinding],
     next: Remedy,
 ) -> Result<(), CommandError> {
     let mut errors = Vec::new();
@@ -122,15 +119,7 @@ fn refuse_errors(
         what.extend((errors.len() + 1..).zip(warnings).map(|(number, it)| it.item(number)));
     }
 
-    // Advice alone is no reason to ask for SQL.
-    let needs_sql = errors.iter().chain(warnings).any(|it| it.sql.is_some());
-    let notes = if needs_sql { notes } else { &[] };
-    for note in notes {
-        what += &format!("\n  The SQL also follows this advice: {}", or_dash(&note.what));
-    }
-
-    let listed = errors.iter().chain(warnings).chain(notes);
-    let sql = listed.filter_map(|it| it.sql.as_deref()).flat_map(str::lines);
+    let sql = errors.iter().chain(warnings).filter_map(|it| it.sql.as_deref()).flat_map(str::lines);
     let mut sql: Vec<_> = sql.map(str::to_owned).collect();
     // One grant can fix several problems.
     let mut seen = BTreeSet::new();
@@ -178,12 +167,12 @@ mod tests {
     }
 
     #[test]
-    fn a_first_check_lists_warnings_and_advice_after_the_errors() {
+    fn a_first_check_lists_the_warnings_after_the_errors() {
         let findings = [("warning", "W;"), ("note", "N;"), ("error", "E;")]
             .map(|(severity, sql)| serde_json::json!({ "severity": severity, "sql": sql }));
 
         let error = prerequisites_and_warnings(&findings, "retry").unwrap_err();
-        assert_eq!(error.details.remedy.sql, ["E;", "W;", "N;"]);
+        assert_eq!(error.details.remedy.sql, ["E;", "W;"]);
         assert!(prerequisites_and_warnings(&findings[..2], "retry").is_ok());
     }
 
