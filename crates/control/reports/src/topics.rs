@@ -317,7 +317,15 @@ fn without_data(original: &TableDescription) -> serde_json::Value {
         }
     }
 
-    types.unwrap_or_default().with_server_of(&original_types).store_in(&mut table);
+    // A plan needs these marks to decide about reviews as the tasks do.
+    let mut types = types.unwrap_or_default().with_server_of(&original_types);
+    if !DescribedTypes::precedes_reviews(original) {
+        types = types.reviewable();
+    }
+    if !DescribedTypes::precedes_labels(original) {
+        types = types.labelled();
+    }
+    types.store_in(&mut table);
     serde_json::json!(table)
 }
 
@@ -348,4 +356,30 @@ fn newest_descriptions(all: Vec<TableDescription>) -> Vec<DescribedTable> {
         hidden_columns: table.identity.hidden.iter().map(|it| it.name.clone()).collect(),
     };
     tables.values().map(entry).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_connector::Column;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_description_without_data_keeps_the_marks_of_its_release() {
+        for (marks, precedes) in [
+            (json!({}), (true, true)),
+            (json!({"reviewable": true}), (false, true)),
+            (json!({"reviewable": true, "labelled": true}), (false, false)),
+        ] {
+            let column = Column { source_type: "integer".into(), ..Column::default() };
+            let notes = Some(json!({"types": marks}));
+            let table = TableDescription { columns: vec![column], notes, ..Default::default() };
+
+            let sent: TableDescription = serde_json::from_value(without_data(&table)).unwrap();
+            let found =
+                (DescribedTypes::precedes_reviews(&sent), DescribedTypes::precedes_labels(&sent));
+            assert_eq!(found, precedes);
+        }
+    }
 }
