@@ -24,6 +24,8 @@ use super::{EncodeResult, RowChange, TopicEncoder, TopicLayout, unfit};
 
 /// The header with the operation of a plain row: Debezium's letter.
 const OPERATION_HEADER: &str = "hw.op";
+/// Marks an insert that the source has read from a new table. The trail's record has it too.
+const LATE_HEADER: &str = "hw.late";
 const UPDATE: &str = "u";
 
 /// Returns Debezium's letter for an operation.
@@ -81,6 +83,11 @@ impl TopicEncoder {
         }
 
         let appended = &mut records[first..];
+        if let Some((_, mark)) = record.headers.iter().find(|(name, _)| name == LATE_HEADER) {
+            for insert in &mut *appended {
+                insert.headers.push((LATE_HEADER.into(), mark.clone()));
+            }
+        }
         let Some(transition) = transition else {
             self.state_operation(appended, letter_of(&change.op));
             return Ok(());
