@@ -1,4 +1,4 @@
-"""A new destination gets today's tables and columns only, whatever the trail still holds."""
+"""A destination gets today's tables and columns only, whatever the trail still holds."""
 
 # suite: only=.Slow. full
 
@@ -55,7 +55,7 @@ class HiddenHistory(HiddenHistoryTest):
         for begin in "snapshot", "earliest":
             self.assertRegex(str(self.stream(begin)), "^(?!.*SECRET)(?!.*hidden_values).*first")
         self.assertRegex(str(self.stream("2001-01-01T00:00:00Z&onGone=next")), "^(?!.*SECRET).*GAP")
-        self.assertRegex(str(self.stream("earliest", "old")), "'hidden_values': True.*SECRET")
+        self.assertRegex(str(self.stream("earliest", "old")), "^(?!.*SECRET).*'hidden_values': True.*first")
         self.hook("history", begin="earliest")
         status = f"/connectors/{self.name}-history/status"
         self.wait("the sink warns", lambda: "hides today" in str(self.server.rest("GET", status)))
@@ -66,6 +66,35 @@ class HiddenHistory(HiddenHistoryTest):
 
 
 class Slow(HiddenHistoryTest):
+    def test_a_backlog_follows_the_present_rules(self):
+        self.source("ALTER TABLE t ADD pin text DEFAULT 'SECRET-2'")
+        self.capture()
+        self.create()
+        self.shows("SELECT card, pin FROM t", "SECRET-1|SECRET-2")
+        self.shows("SELECT id FROM u", "1")
+        self.stop()
+        self.highwater("stream", "create", "lagging", "--trail", self.name)
+        self.receiver.respond = lambda _: 503
+        self.hook("lagging")
+        self.source("INSERT INTO u VALUES (2, 'SECRET-3')")
+        self.log("later")
+        self.wait("the webhook has queued the values", lambda: "SECRET" in self.sent("lagging"))
+
+        self.narrow(
+            "column.exclude.list=public.t.card", "column.mask.with.3.chars=public.t.pin", "table.exclude.list=public.u"
+        )
+        self.wait("the webhook has read its queue again", lambda: "***" in self.sent("lagging"))
+        self.receiver.reset()
+        self.receives("lagging", "first", "later")
+        self.assertNotRegex(str(self.receiver.accepted()), "SECRET|card")
+
+        records = self.stream("earliest", "lagging")
+        self.assertRegex(str(records), "^(?!.*SECRET).*later")
+
+        self.resume()
+        self.shows("SELECT note, card, pin FROM t WHERE id = 2", "later||***")
+        self.shows("SELECT id FROM u", "1")
+
     def test_each_way_to_hide(self):
         self.capture()
         steps = [

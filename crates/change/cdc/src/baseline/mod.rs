@@ -13,10 +13,13 @@ mod source_tables;
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
+
 use async_trait::async_trait;
 use bytes::Bytes;
 use highwater_connector::ConnectorError;
 
+use crate::columns::HiddenBacklog;
 use crate::rules::{RowVersions, SourceCatalog};
 
 pub use filter::Filter;
@@ -77,6 +80,18 @@ pub trait Baselines: Send + Sync {
     /// When the log cannot be read.
     async fn hidden_before(&self, _topic: &str) -> Result<i64, ConnectorError> {
         Ok(0)
+    }
+
+    /// Returns what a reader must hide in the records before [`Self::hidden_before`], if anything.
+    /// The answer is cached, so a reader can ask for each batch.
+    ///
+    /// # Errors
+    /// When the log cannot be read.
+    async fn hidden_backlog(
+        &self,
+        _topic: &str,
+    ) -> Result<Option<Arc<HiddenBacklog>>, ConnectorError> {
+        Ok(None)
     }
 
     /// Returns true if the source has finished a table of which a reader of the whole trail finds no

@@ -1,11 +1,13 @@
 //! Debezium's settings that select, mask and truncate columns, and that choose the columns of the
 //! record key.
 
+mod backlog;
 pub(crate) mod copies;
 pub(crate) mod dropped;
 mod follow;
 #[cfg(test)]
 mod follow_tests;
+mod redact;
 pub mod type_rules;
 
 use std::collections::BTreeMap;
@@ -16,7 +18,9 @@ use highwater_connector::{Config, HiddenColumn, Problem, name_pattern, patterns}
 use crate::filter::{NameFilter, Patterns};
 use crate::schema::ColumnSchema;
 pub use crate::schema::{Hash, Mask};
+pub use backlog::{Concealment, HiddenBacklog};
 pub use follow::{ColumnName, Followed, SourceTable};
+pub use redact::ColumnRedaction;
 use type_rules::TypeRules;
 
 const KEY_COLUMNS: &str = "message.key.columns";

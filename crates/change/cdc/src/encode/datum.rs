@@ -85,13 +85,7 @@ fn apply_mask<'a>(mask: &'a Mask, datum: Datum<'a>) -> Datum<'a> {
         (Mask::Hash(hash), Datum::Text(text)) => Datum::Text(hash.of(&text).into()),
         (Mask::Hash(_), _) => Datum::Null,
         (Mask::Truncate(limit), Datum::Text(text)) => {
-            // The limit counts UTF-16 code units, as the length of a Java string does.
-            let mut units = 0;
-            let fits = |letter: &char| {
-                units += letter.len_utf16();
-                units <= *limit
-            };
-            Datum::Text(text.chars().take_while(fits).collect())
+            Datum::Text(Mask::truncate(&text, *limit).into())
         }
         (Mask::Truncate(limit), Datum::Bytes(bytes)) => {
             Datum::Bytes(bytes.iter().take(*limit).copied().collect())

@@ -127,6 +127,16 @@ impl Mask {
         !matches!(self, Self::Truncate(_))
     }
 
+    /// Truncates text. The limit counts UTF-16 code units, as the length of a Java string does.
+    pub(crate) fn truncate(text: &str, limit: usize) -> String {
+        let mut units = 0;
+        let fits = |letter: &char| {
+            units += letter.len_utf16();
+            units <= limit
+        };
+        text.chars().take_while(fits).collect()
+    }
+
     pub(crate) fn fits(&self, kind: &LogicalType) -> bool {
         use LogicalType as T;
         match kind {

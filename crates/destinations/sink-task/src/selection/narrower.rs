@@ -439,8 +439,9 @@ impl Narrower {
         // `decision.is_selected` is not enough, because a later rename may have excluded the table.
         let mut narrowed = Narrowed::whole(self.selector.lock().admits(decision));
         let has_rows = event.envelope.before.or(event.envelope.after).is_some();
-        if let Some(reason) = self.selector.lock().waiting(decision, has_rows) {
-            narrowed.admission = Admission::Waits(Box::new(reason.clone()));
+        let reason = self.selector.lock().waiting(decision, has_rows).cloned();
+        if let Some(reason) = reason {
+            narrowed.admission = self.admit_unreviewed(decision, record, event, reason);
         }
         if narrowed.is_written()
             && let Some(field) = JournalField::of(event)
@@ -461,6 +462,25 @@ impl Narrower {
             narrowed.admission = Admission::Stopped;
         }
         narrowed
+    }
+
+    /// Decides about a record that needs a review. Only an event that the sink would send makes its
+    /// table wait, because an empty or dropped table would otherwise hold the trail for ever.
+    fn admit_unreviewed(
+        &mut self,
+        decision: &TableDecision,
+        record: &LogRecord,
+        event: &ChangeEvent<'_>,
+        reason: ShapeError,
+    ) -> Admission {
+        let Some(events) = &mut self.events else { return Admission::Waits(Box::new(reason)) };
+        if events.may_send(record, event) && events.shows(&self.selector.lock(), decision, event) {
+            Admission::Waits(Box::new(reason))
+        } else if events.needs_mark(event) {
+            Admission::Written
+        } else {
+            Admission::Unselected
+        }
     }
 
     /// Stores in `narrowed` the admitted record without its hidden values, if that differs. The

@@ -6,16 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use highwater_cdc::columns::{ColumnName, SourceTable};
+use highwater_cdc::columns::{ColumnName, ColumnRedaction, SourceTable};
 use highwater_cdc::decode::JournalField;
 use highwater_cdc::generated::Inputs;
 use highwater_cdc::rules::shape::{ShapeError, TableShape};
 use highwater_cdc::rules::{Lineage, sort_by_history};
 use highwater_cdc::schema::{ObservedColumns, SchemaChange, SchemaHistory};
 use highwater_cdc::{WithheldPart, excluded_column};
-use highwater_connector::{
-    Column, HiddenColumn, Parent, TableDescription, TableIdentity, TableKey,
-};
+use highwater_connector::{Column, HiddenColumn, TableDescription, TableIdentity, TableKey};
 
 use super::published::BoundShape;
 use super::{EXCLUDED_COLUMNS, EXCLUDED_TABLES, INCLUDED_TABLES, Omission, Selection, spellings};
@@ -77,15 +75,8 @@ impl TableDecision {
         let TableIdentity { hidden, parents, .. } = &mut table.identity;
         hidden.retain(|column| column.position.is_none() || !self.hides(&column.name));
         hidden.extend(self.hidden.iter().cloned());
-        self.conceal_bounds(parents);
+        ColumnRedaction { excludes: &|name| self.hides(name), masks: &[] }.conceal_bounds(parents);
         Some(table)
-    }
-
-    /// Removes the bounds that would reveal the values of a hidden column.
-    pub(super) fn conceal_bounds(&self, parents: &mut [Parent]) {
-        for parent in parents {
-            parent.bounds.take_if(|bounds| bounds.columns().iter().any(|name| self.hides(name)));
-        }
     }
 }
 

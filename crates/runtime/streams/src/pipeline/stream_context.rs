@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use highwater_access::VisibleColumns;
+use highwater_cdc::columns::Concealment;
 use highwater_cdc::decode::{ChangeEvent, DedupState, JournalField};
 use highwater_cdc::rules::events::When;
 use highwater_cdc::rules::shape::TrailShaper;
@@ -22,6 +23,7 @@ use crate::position::token::{RecordPosition, Sealer, SnapshotsEnd};
 use crate::resource::contract::ContractHash;
 use crate::resource::encoding::Encoding;
 use crate::resource::{BASE, Resource};
+use crate::source::cursor::concealment;
 use crate::source::log::{TopicPartition, decode};
 
 /// The settings that determine the content of a connection's records and of their resume tokens.
@@ -137,7 +139,8 @@ impl StreamContext {
     /// Returns true if the connection receives the change. A change that must end the connection
     /// counts as received even if the rules exclude it, so that the error is raised.
     pub(crate) fn shows(&self, record: &ReadRecord, change: &ChangeEvent<'_>) -> bool {
-        self.redaction.shows(change)
+        concealment(record) != Concealment::LeftOut
+            && self.redaction.shows(change)
             && (self.selects(change)
                 || self.ungranted_test(change).is_some()
                 || self.fails_at_schema_change(record, change))
@@ -225,10 +228,11 @@ impl StreamContext {
 
     /// Returns the hash that identifies a record in its resume token.
     ///
-    /// If masks or grants hide values, only the record's ID is hashed. Anyone can decode a token,
+    /// If masks, grants or the source hide values, only the record's ID is hashed. Anyone can decode a token,
     /// and could guess hidden values from a hash of the content.
     pub(crate) fn fingerprint(&self, record: &ReadRecord, change: &ChangeEvent<'_>) -> Fingerprint {
-        Fingerprint::of((!self.is_restricted).then_some(record), &change.id)
+        let is_whole = !self.is_restricted && concealment(record) == Concealment::Unchanged;
+        Fingerprint::of(is_whole.then_some(record), &change.id)
     }
 
     /// Adds a record to the duplicate-suppression state. If `counts` is set, also counts the

@@ -108,8 +108,9 @@ impl Session {
         let limits = Limits { fetch_bytes: limits.fetch_bytes.min(buffer), ..limits.clone() };
         let source = context.source.clone();
         let next = start.begin.offset;
-        let cursor =
+        let mut cursor =
             Cursor::new(log.clone(), source, context.topic_id, limits, next, start.last).await?;
+        cursor.baselines.clone_from(&service.config.baselines);
         let processor =
             Processor::new(context.clone(), request.quality_of_service, start.dedup.clone());
         let mut processor =

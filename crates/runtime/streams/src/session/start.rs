@@ -19,6 +19,7 @@ use crate::pipeline::bounds::{self, Bounds};
 use crate::pipeline::snapshot_start::SnapshotStart;
 use crate::pipeline::stream_context::StreamContext;
 use crate::pipeline::transaction::Transactions;
+use crate::position::fingerprint::Fingerprint;
 use crate::position::query::{Begin, ConnectionRequest};
 use crate::position::resume::{self, Decision, Epoch, LogState, RecordAtOffset};
 use crate::position::shard::Shard;
@@ -397,12 +398,15 @@ impl<'a> StartResolver<'a> {
             other => other.map_err(|error| self.unavailable(error))?,
         };
         let record = fetched.records.first().filter(|record| record.offset == position.offset);
-        Ok(Some(match record {
-            None => RecordAtOffset::Nothing,
-            Some(record) => RecordAtOffset::Record(
-                decode(record).ok().map(|change| self.context.fingerprint(record, &change)),
-            ),
-        }))
+        let Some(record) = record else { return Ok(Some(RecordAtOffset::Nothing)) };
+        let Ok(change) = decode(record) else { return Ok(Some(RecordAtOffset::Record(None))) };
+
+        // The token of a record whose values the source has since hidden covers only its id.
+        let mut fingerprint = Fingerprint::of(None, &change.id);
+        if fingerprint != position.fingerprint {
+            fingerprint = self.context.fingerprint(record, &change);
+        }
+        Ok(Some(RecordAtOffset::Record(Some(fingerprint))))
     }
 
     /// Queries the partition's watermarks directly from the log, because the cached watermarks may

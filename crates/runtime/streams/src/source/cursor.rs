@@ -4,6 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use highwater_cdc::baseline::Baselines;
+use highwater_cdc::columns::Concealment;
+use highwater_connector::ConnectorError;
 use highwater_kafka_client::{Fetched, KafkaError, OffsetSpec, ReadRecord, Watermarks};
 use highwater_net::Backoff;
 use tokio::sync::watch;
@@ -12,6 +16,20 @@ use uuid::Uuid;
 
 use super::log::{Log, OFFSET_OUT_OF_RANGE, TopicPartition};
 use crate::config::Limits;
+
+/// The header that marks a record with values that its source has since begun to hide.
+const CONCEALED: &str = "hw.concealed";
+/// The value of that header if the client must not get the record at all.
+const LEFT_OUT: &[u8] = b"all";
+
+/// Returns what a cursor has hidden in a record.
+pub(crate) fn concealment(record: &ReadRecord) -> Concealment {
+    match record.headers.last() {
+        Some((name, value)) if name == CONCEALED && *value == LEFT_OUT => Concealment::LeftOut,
+        Some((name, _)) if name == CONCEALED => Concealment::Edited,
+        _ => Concealment::Unchanged,
+    }
+}
 
 /// A condition that stops a cursor and that its caller must handle.
 #[derive(Clone, Debug)]
@@ -45,6 +63,8 @@ pub(crate) struct Cursor {
     /// The time of the last check that the topic was not recreated or truncated. `None` if the
     /// check must be repeated.
     verified: Option<Instant>,
+    /// The service that knows what the source hides. `None` on a server without connectors.
+    pub(crate) baselines: Option<Arc<dyn Baselines>>,
 }
 
 impl Cursor {
@@ -62,7 +82,17 @@ impl Cursor {
     ) -> Result<Self, KafkaError> {
         let watermarks = log.watch(&source).await?;
         let verified = Some(Instant::now());
-        Ok(Self { log, source, topic_id, limits, watermarks, next, last, verified })
+        Ok(Self {
+            log,
+            source,
+            topic_id,
+            limits,
+            watermarks,
+            next,
+            last,
+            verified,
+            baselines: None,
+        })
     }
 
     pub(crate) const fn next(&self) -> i64 {
@@ -103,7 +133,13 @@ impl Cursor {
     pub(crate) async fn read(&mut self) -> Result<Vec<ReadRecord>, Interruption> {
         loop {
             self.wait().await?;
-            let fetched = self.retry(|after_outage| self.fetch_once(after_outage)).await?;
+            let mut fetched = self.retry(|after_outage| self.fetch_once(after_outage)).await?;
+            if let Err(error) = self.conceal(&mut fetched.records).await {
+                tracing::warn!(%error, "the source's exclusions cannot be read; retrying");
+                tokio::time::sleep(Duration::from_secs(1)).await;
+                continue;
+            }
+
             let moved = fetched.next_offset > self.next;
             self.next = self.next.max(fetched.next_offset);
             if let Some(ReadRecord { offset, leader_epoch, .. }) = fetched.records.last() {
@@ -116,6 +152,25 @@ impl Cursor {
             // The watched watermark is briefly ahead of what can be fetched, so wait and retry.
             tokio::time::sleep(RETRY_DELAY).await;
         }
+    }
+
+    /// Applies the source's present exclusions and masks. A record of an excluded table is only
+    /// marked, because it can end a transaction.
+    async fn conceal(&self, records: &mut [ReadRecord]) -> Result<(), ConnectorError> {
+        let Some(baselines) = &self.baselines else { return Ok(()) };
+        let Some(backlog) = baselines.hidden_backlog(&self.source.topic).await? else {
+            return Ok(());
+        };
+
+        for ReadRecord { offset, key, value, headers, .. } in records {
+            let mark = match backlog.conceal(*offset, key.as_deref(), value, headers) {
+                Concealment::Unchanged => continue,
+                Concealment::Edited => Bytes::new(),
+                Concealment::LeftOut => Bytes::from_static(LEFT_OUT),
+            };
+            headers.push((CONCEALED.to_owned(), mark));
+        }
+        Ok(())
     }
 
     /// Waits until the partition's last stable offset is greater than the cursor's next offset.

@@ -1,14 +1,22 @@
 //! Finds the part of a trail that may hold values which its source hides today (rule R12).
 //!
 //! A source stores its selection before it writes under it. Every server can therefore determine which
-//! records a new consumer must not get, without reading the trail.
+//! records a new consumer must not get, without reading the trail. The consumers that do read those
+//! records get them through a [`HiddenBacklog`].
 
-use highwater_cdc::columns::ColumnRules;
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater_cdc::columns::{ColumnRules, HiddenBacklog};
+use highwater_cdc::filter::Patterns;
 use highwater_cdc::schema::{ColumnSchema, LogicalType};
 use highwater_connector::{
-    Column, Config, ConnectorError, Routing, TableDescription, name_parts, schema_topic,
+    Column, Config, ConnectorError, Routing, TableDescription, name_parts, patterns, schema_topic,
 };
 use highwater_kafka_client::{KafkaError, OffsetSpec};
+use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use super::schema_topic::table_descriptions;
 use super::shared::Shared;
@@ -17,6 +25,10 @@ use crate::storage::{Selection, TrailSelection, log_error};
 
 const EXCLUDED: &str = "column.exclude.list";
 const ORACLE_EXCLUDED: &str = "cdc.columns.exclude";
+const EXCLUDED_TABLES: [&str; 2] = ["table.exclude.list", "cdc.tables.exclude"];
+
+/// The time for which a backlog is reused while its source has yet to start with its new settings.
+const UNBOUNDED_LIFETIME: Duration = Duration::from_secs(1);
 
 /// The records of a trail that were written under wider settings than today's.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -96,6 +108,71 @@ pub(crate) async fn of(
     Ok(HiddenHistory::Before(trail.hidden_before()))
 }
 
+struct CachedBacklog {
+    source: Arc<SourcePipeline>,
+    backlog: Option<Arc<HiddenBacklog>>,
+    expires: Option<Instant>,
+}
+
+/// The hidden backlog of each trail, which changes only with its source's settings.
+#[derive(Default)]
+pub(crate) struct HiddenBacklogs(Mutex<HashMap<String, CachedBacklog>>);
+
+impl HiddenBacklogs {
+    /// Returns the backlog of `topic`, which `source` writes, or `None` if it has nothing to hide.
+    pub(crate) async fn get(
+        &self,
+        shared: &Shared,
+        topic: &str,
+        source: Option<Arc<SourcePipeline>>,
+    ) -> Result<Option<Arc<HiddenBacklog>>, ConnectorError> {
+        // Converters and transforms write records that the descriptions do not match.
+        let Some(source) = source.filter(|source| source.conversion.is_none()) else {
+            self.0.lock().remove(topic);
+            return Ok(None);
+        };
+        if let Some(cached) = self.0.lock().get(topic)
+            && Arc::ptr_eq(&cached.source, &source)
+            && cached.expires.is_none_or(|expires| Instant::now() < expires)
+        {
+            return Ok(cached.backlog.clone());
+        }
+
+        let mut cached = CachedBacklog { source, backlog: None, expires: None };
+        if selected_trail(&cached.source) == Some(topic)
+            && let Some((columns, tables)) = hiding_rules(&cached.source.config)
+        {
+            let history = Box::pin(of(shared, topic, Some(&cached.source))).await?;
+            if history.end() > 0 {
+                let described = table_descriptions(&shared.cluster, &schema_topic(topic)).await?;
+                let backlog = HiddenBacklog::new(columns, tables, &described, history.end());
+                cached.backlog = Some(Arc::new(backlog));
+            }
+            let is_unbounded = history == HiddenHistory::Unbounded;
+            cached.expires = is_unbounded.then(|| Instant::now() + UNBOUNDED_LIFETIME);
+        }
+
+        let backlog = cached.backlog.clone();
+        self.0.lock().insert(topic.to_owned(), cached);
+        Ok(backlog)
+    }
+}
+
+/// Returns a source's column rules and excluded tables, unless it has none.
+fn hiding_rules(config: &Config) -> Option<(ColumnRules, Patterns)> {
+    let columns = column_rules(config)?;
+    let tables = EXCLUDED_TABLES.map(|key| patterns(config.text(key))).concat();
+    let tables = Patterns::new(&tables, config.text("cdc.tables.case.sensitive") == "true").ok()?;
+    (!columns.is_empty() || !tables.is_empty()).then_some((columns, tables))
+}
+
+fn column_rules(config: &Config) -> Option<ColumnRules> {
+    match config.given(ORACLE_EXCLUDED) {
+        Some(list) => ColumnRules::read(&Config::default().with(EXCLUDED, list)).ok(),
+        None => ColumnRules::read(config).ok(),
+    }
+}
+
 /// Stores the selection of a source whose previous task has ended, before its first record.
 pub(super) async fn store(shared: &Shared, source: &SourcePipeline) -> Result<(), ConnectorError> {
     let Some(topic) = selected_trail(source) else { return Ok(()) };
@@ -131,11 +208,7 @@ fn selection(SourcePipeline { config, given, .. }: &SourcePipeline) -> Selection
 
 /// Returns true if the column rules in `config` hide a column that a table version delivered.
 fn hides_described(config: &Config, described: &[TableDescription]) -> bool {
-    let rules = match config.given(ORACLE_EXCLUDED) {
-        Some(list) => ColumnRules::read(&Config::default().with(EXCLUDED, list)),
-        None => ColumnRules::read(config),
-    };
-    let Ok(rules) = rules else { return true };
+    let Some(rules) = column_rules(config) else { return true };
     described.iter().any(|table| {
         let parents = table.identity.parents.iter().map(|parent| &parent.table);
         let names: Vec<String> =

@@ -199,7 +199,7 @@ impl DeadLetterResolver {
                 shell_word(name)
             ))),
             Replay::Resend(resender) => {
-                Ok(resend::all(&sink, &self.shared.cluster, resender, letters).await)
+                Ok(resend::all(&sink, &self.shared, resender, letters).await)
             }
             Replay::Reread { removes_rows } => {
                 reread::all(self, letters, removes_rows, queue, reads).await

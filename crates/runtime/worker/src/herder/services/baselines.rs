@@ -11,6 +11,7 @@ use async_trait::async_trait;
 use highwater_cdc::baseline::{
     Ancestors, Answer, Baselines, Filter, Missing, ReadState, SourceTables,
 };
+use highwater_cdc::columns::HiddenBacklog;
 use highwater_cdc::repair::Repair;
 use highwater_cdc::rules::{CATALOG_REPORT, RowVersions, SourceCatalog};
 use highwater_cdc::schema::SchemaHistory;
@@ -31,7 +32,7 @@ use crate::herder::{Refusal, ResourceKind};
 use crate::plugins::no_response_error;
 use crate::storage::log_error;
 use crate::task::fill::SharedFill;
-use crate::task::hidden_history::HiddenHistory;
+use crate::task::hidden_history::{HiddenBacklogs, HiddenHistory};
 use crate::task::row_needs::UnsuitableRecords;
 use crate::task::sink::has_handed_over;
 use crate::task::{Shared, SinkBaselines, hidden_history, table_descriptions};
@@ -52,6 +53,7 @@ pub(crate) struct BaselineFinder {
     statuses: Arc<StatusView>,
     sources: Arc<SourceClient>,
     trails: BaselineTrails,
+    backlogs: HiddenBacklogs,
     pub(super) record_searches: RecordSearches,
 }
 
@@ -63,6 +65,7 @@ impl BaselineFinder {
             statuses: Arc::clone(&state.statuses),
             sources: Arc::clone(sources),
             trails: Default::default(),
+            backlogs: Default::default(),
             record_searches: Default::default(),
         }
     }
@@ -270,6 +273,13 @@ impl Baselines for BaselineFinder {
 
     async fn hidden_before(&self, topic: &str) -> Result<i64, ConnectorError> {
         self.hidden_history(topic).await.map(HiddenHistory::end)
+    }
+
+    async fn hidden_backlog(
+        &self,
+        topic: &str,
+    ) -> Result<Option<Arc<HiddenBacklog>>, ConnectorError> {
+        self.backlogs.get(&self.shared, topic, self.registry.source_writing(topic)).await
     }
 
     async fn has_bypassed_rows(&self, topic: &str) -> Result<bool, ConnectorError> {

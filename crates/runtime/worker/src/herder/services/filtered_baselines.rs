@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use highwater_cdc::baseline::{Answer, Baselines, Filter};
+use highwater_cdc::columns::HiddenBacklog;
 use highwater_cdc::rules::shape::DestinationShape;
 use highwater_cdc::rules::{RowVersions, SourceCatalog};
 use highwater_connector::{ConnectorError, TopicPartition};
@@ -88,6 +89,13 @@ impl Baselines for FilteredBaselines {
 
     async fn hidden_before(&self, topic: &str) -> Result<i64, ConnectorError> {
         self.finder.hidden_before(topic).await
+    }
+
+    async fn hidden_backlog(
+        &self,
+        topic: &str,
+    ) -> Result<Option<Arc<HiddenBacklog>>, ConnectorError> {
+        self.finder.hidden_backlog(topic).await
     }
 
     async fn has_bypassed_rows(&self, topic: &str) -> Result<bool, ConnectorError> {

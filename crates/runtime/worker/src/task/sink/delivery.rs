@@ -30,6 +30,7 @@ impl RunningSink {
     pub(crate) fn receive(&mut self, records: Vec<(TopicPartition, ReadRecord)>) {
         if !records.is_empty() {
             self.has_read = true;
+            let backlog = self.context.backlog.lock().hidden.clone();
             let mut admitted = Vec::with_capacity(records.len());
             for mut record in records.into_iter().map(log_record) {
                 // A webhook that keeps a copy gets its tables again when its rules change.
@@ -39,7 +40,9 @@ impl RunningSink {
                 if let Some(prefix) = &self.outbox_prefix {
                     message::receive(&mut record, prefix);
                 }
-                if self.admits(&record) {
+                if self.admits(&record)
+                    && backlog.as_ref().is_none_or(|backlog| self.conceal(backlog, &mut record))
+                {
                     self.check_default(&record);
                     admitted.push(record);
                 }

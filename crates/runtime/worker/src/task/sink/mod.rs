@@ -3,10 +3,11 @@
 //! `poll_loop` consumes records, and `delivery` passes them to the sink. `offset_tracker` decides
 //! which offsets can be committed. `progress` measures the lag. `starts` and `start_search` let a
 //! new sink start from snapshots, and hide baselines from the others. `shortfall` remembers the
-//! changes that were not delivered.
+//! changes that were not delivered. `backlog` hides what the source has begun to hide.
 //!
 //! Dependency rule: this module must not import `source` or `runner`.
 
+mod backlog;
 mod batch;
 mod begin_now;
 mod context;

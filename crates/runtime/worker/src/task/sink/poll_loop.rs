@@ -208,7 +208,10 @@ impl RunningSink {
 
     async fn poll_once(&mut self) -> Result<(), ConnectorError> {
         // A partition whose start is not known yet is not among the tracker's.
-        if !self.starts.is_waiting() && self.task.needs_reopening() {
+        if !self.starts.is_waiting()
+            && (self.task.needs_reopening()
+                || self.is_backlog_check_due() && self.has_backlog_changed().boxed().await?)
+        {
             self.reopen().boxed().await?;
         }
         self.rewind();
@@ -260,6 +263,7 @@ impl RunningSink {
             }
             Polled::Assigned(offsets) => {
                 self.context.tracker().open(&offsets);
+                self.open_backlog().boxed().await?;
                 self.task.open(&offsets).await?;
                 self.watch_partial_rows(&offsets);
                 let rewinds = self.context.rewinds.lock().clone();
@@ -382,6 +386,8 @@ impl RunningSink {
             }
             Err(error) => return Err(error),
         }
+        // Retention must know of a waiting table before the offset passes its records.
+        self.confirm();
         self.commit().await
     }
 

@@ -332,12 +332,19 @@ impl RunningSink {
             Some(fill) => fill.admits(record, event.as_ref()),
             None => start.filter.admits(*offset, table, is_baseline),
         };
-        // The record ends a transaction if its index is the last of the transaction's count.
-        let last = event.map(|event| event.hw).filter(|hw| hw.count == hw.index.checked_add(1));
-        if let Some(last) = last.filter(|_| !is_admitted) {
-            self.starts.hidden_ends.insert(from.clone(), last);
+        drop(fill);
+        if let Some(event) = event.filter(|_| !is_admitted) {
+            self.note_hidden(from, event.hw);
         }
         is_admitted
+    }
+
+    /// Notes that the sink does not get a record, which may end its transaction.
+    pub(super) fn note_hidden(&mut self, from: &TopicPartition, hw: Hw) {
+        // The record ends a transaction if its index is the last of the transaction's count.
+        if hw.count == hw.index.checked_add(1) {
+            self.starts.hidden_ends.insert(from.clone(), hw);
+        }
     }
 
     /// Reports hidden transaction ends, for which the sink would otherwise wait.
