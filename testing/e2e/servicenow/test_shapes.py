@@ -113,7 +113,7 @@ class Long(Case):
             "Kafka": self.topic_rows,
             "the webhook": lambda: replayed(it["value"] for it in self.hook.accepted()),
         }
-        destinations = {
+        destinations: dict[str, dict[str, Any]] = {
             "mysql": {"url": f"mysql://app:pw@127.0.0.1:{mysql.port}/copy", "audit": False},
             "lake": {"url": f"iceberg:{self.lake}/tables", "audit": False},
             "bus": {"url": urls[0], "topics": "bus.{table}", "format": "row"},
@@ -121,6 +121,8 @@ class Long(Case):
             "events": {"url": urls[2], "mode": "events"},
             "feed": {"stream": {}},
         }
+        for name in "bus", "hook", "events", "feed":
+            destinations[name]["other_keys"] = "send"
         return self.copy | {name: it | self.rules for name, it in destinations.items()}
 
     def topic_rows(self) -> list[str]:
@@ -171,17 +173,37 @@ class Long(Case):
         self.assertNotIn("SECRET", str([streamed, topic, self.hook.requests, self.events.requests]))
         self.assertNotRegex(self.highwater("status"), "degraded|stopped")
 
-    def test_only_readers_of_other_keys_need_consent(self) -> None:
-        self.apply(self.copy)
-        file = self.folder / "itsm.yaml"
-        pipeline = json.loads(file.read_text())
-        pipeline["destinations"]["feed"] = {"stream": {}, "where": RULES["where"]}
-        file.write_text(json.dumps(pipeline))
+    def test_the_plan_refuses_a_condition_that_shows_other_keys(self) -> None:
+        feed = {"stream": {}, "where": RULES["where"]}
+        with self.assertRaisesRegex(AssertionError, r"(?s)would get the key of each changed row.*other_keys: send"):
+            self.apply(self.copy | {"feed": feed})
+        self.apply(self.copy | {"feed": feed | {"other_keys": "send"}})
 
-        with self.assertRaisesRegex(AssertionError, r"(?s)Show the keys of the other rows of incident.*consent"):
-            self.highwater("pipeline", "apply", "itsm.yaml")
-        self.assertNotIn("so copy gets", self.highwater("pipeline", "apply", "itsm.yaml", "--yes"))
-        self.assertNotIn("Show the keys", self.highwater("pipeline", "apply", "itsm.yaml"))
+    def test_a_stored_condition_stops_its_table_until_other_keys_may_be_sent(self) -> None:
+        hook = self.enterContext(Receiver())
+        self.server.stop()
+        self.server.configure(f"[worker]\nallowed_env = ['SERVICENOW_PASSWORD']\nallowed_urls = ['{hook.origin}']")
+        self.serve()
+        self.put("stays", "1", **OLD)
+        self.put("outside", "4", **OLD)
+        destinations = {"hook": {"url": hook.origin, "mode": "copy", "where": RULES["where"], "other_keys": "send"}}
+        self.apply(destinations)
+        wait_until("the first row arrives", lambda: "INC-stays" in str(hook.accepted()))
+
+        shape = json.loads(self.server.rest("GET", "/connectors/itsm-hook/config")["shape"])
+        del shape["*"]["other_keys"]
+        self.server.rest("PATCH", "/connectors/itsm-hook/config", {"shape": json.dumps(shape)})
+        self.server.stop()
+        self.serve()
+        self.put("outside", "5")
+        wait_until(
+            "the table stops",
+            lambda: "other_keys: send" in str(self.server.rest("GET", "/connectors/itsm-hook/status")),
+        )
+        self.assertNotIn("outside", str(hook.requests))
+
+        self.apply(destinations)
+        wait_until("the waiting change arrives", lambda: "outside" in str(hook.accepted()))
 
     def test_a_repair_and_a_changed_condition_correct_a_copy(self) -> None:
         for row, priority in ("stays", "1"), ("second", "2"), ("tampered", "1"), ("revealed", "4"):

@@ -258,6 +258,10 @@ impl SinkTask for EventTask {
         Ok(())
     }
 
+    fn keeps_ledger(&self) -> bool {
+        true
+    }
+
     async fn open(&mut self, partitions: &SinkOffsets) -> Result<(), ConnectorError> {
         let Some(engine) = self.engine.clone() else { return Ok(()) };
         if !std::mem::take(self.is_reopening.get_mut()) {

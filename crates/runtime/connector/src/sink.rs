@@ -433,6 +433,12 @@ pub trait SinkTask: Send {
     /// If the target cannot be opened.
     async fn start(&mut self, context: Arc<dyn SinkContext>) -> Result<(), ConnectorError>;
 
+    /// Returns true if the task keeps its own state in the ledger of [`RemovalEvidence::rebuild_store`],
+    /// although it may follow no rebuilds. The worker asks before [`Self::start`]. The default is false.
+    fn keeps_ledger(&self) -> bool {
+        false
+    }
+
     /// Announces newly assigned partitions and the offsets at which reading starts. A sink that
     /// stores its own offsets may call [`SinkContext::rewind`] here. The default does nothing.
     ///

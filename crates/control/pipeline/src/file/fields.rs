@@ -31,6 +31,7 @@ pub(super) const DESTINATION_KEYS: &[&str] = &[
     "stream",
     "new",
     "reviewed",
+    "other_keys",
     "where",
     "mask",
     "mask_key",
@@ -164,7 +165,8 @@ fn unknown_key(key: &str, line: usize, subject: &str, known: &[&str]) -> Mistake
         synonym.map(|(_, known_key)| *known_key).or_else(|| nearest(key, known.iter().copied()));
     let suggestion = match intended {
         _ if known == SOURCE_KEYS
-            && ["where", "mask", "mask_key", "rename", "new", "reviewed"].contains(&key) =>
+            && ["where", "mask", "mask_key", "rename", "new", "reviewed", "other_keys"]
+                .contains(&key) =>
         {
             format!("move {key} below a destination")
         }

@@ -1,9 +1,9 @@
-//! Reads and writes the members that shape a part's rows: `where`, `columns`, `mask`, `rename`, `new` and
-//! `reviewed`.
+//! Reads and writes the members that shape a part's rows: `where`, `columns`, `mask`, `rename`, `new`,
+//! `reviewed` and `other_keys`.
 
 use std::collections::BTreeMap;
 
-use highwater_cdc::rules::shape::{MaskSpec, RowCondition, ShapeSpec, TableShapeSpec};
+use highwater_cdc::rules::shape::{MaskSpec, OtherKeys, RowCondition, ShapeSpec, TableShapeSpec};
 use highwater_cdc::rules::{EVERY_TABLE, NewNames};
 use highwater_connector::{name_part, name_parts};
 use highwater_pipeline_traits::error::CommandError;
@@ -20,7 +20,8 @@ pub(crate) const MASK: &str = "mask";
 pub(crate) const RENAME: &str = "rename";
 pub(crate) const NEW: &str = "new";
 const REVIEWED: &str = "reviewed";
-const MEMBERS: [&str; 6] = [NEW, REVIEWED, WHERE, COLUMNS, MASK, RENAME];
+const OTHER_KEYS: &str = "other_keys";
+const MEMBERS: [&str; 7] = [NEW, REVIEWED, OTHER_KEYS, WHERE, COLUMNS, MASK, RENAME];
 
 type Result<T> = std::result::Result<T, Mistake>;
 
@@ -71,6 +72,10 @@ impl WrittenShape {
             let Some(node) = members.take(member) else { continue };
             if member == NEW {
                 shape.set_new(node)?;
+                continue;
+            }
+            if member == OTHER_KEYS {
+                shape.set_other_keys(node)?;
                 continue;
             }
             if member == REVIEWED {
@@ -166,6 +171,17 @@ impl WrittenShape {
             }
         };
         self.table(NEW, &[EVERY_TABLE.to_owned()], None, line)?.new = Some(new);
+        Ok(())
+    }
+
+    fn set_other_keys(&mut self, node: YamlNode) -> Result<()> {
+        let Text { value, line } = literal(node, OTHER_KEYS)?;
+        if value.trim() != "send" {
+            let suggestion = "remove it, so that no key of a row that fails where is sent";
+            return Err(Mistake::new(line, "other_keys can only be send", suggestion));
+        }
+        let general = self.table(OTHER_KEYS, &[EVERY_TABLE.to_owned()], None, line)?;
+        general.other_keys = Some(OtherKeys::Send);
         Ok(())
     }
 
@@ -272,6 +288,10 @@ impl WrittenShape {
             Some(NewNames::Hold) => lines.push(format!("{NEW}: hold")),
             Some(NewNames::Send) => lines.push(format!("{NEW}: send")),
             None => {}
+        }
+
+        if self.spec.sends_other_keys() {
+            lines.push(format!("{OTHER_KEYS}: send"));
         }
 
         let released: Vec<_> = self.spec.released().map(|item| scalar(item)).collect();

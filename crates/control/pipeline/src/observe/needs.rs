@@ -9,7 +9,7 @@
 
 use std::collections::BTreeSet;
 
-use highwater_cdc::rules::shape::{DestinationShape, ShapeSpec};
+use highwater_cdc::rules::shape::{DestinationShape, OTHER_KEYS_REMEDY, ShapeSpec};
 use highwater_cdc::rules::{
     LOB_MODE, OldValues, ReplacingWebhook, Rules, SourceCatalog, catalog_with_omitted_lobs,
     omits_unchanged_lobs,
@@ -25,7 +25,7 @@ use crate::file::shape::WHERE;
 use crate::model::selection::{Lists, WEBHOOK_KEYS};
 use crate::model::settings_of;
 use crate::plan::changes::{Change, Changes, DestinationChange};
-use crate::plan::events::{polled_filter_step, polled_key_warning};
+use crate::plan::events::table_with_other_keys;
 use crate::plan::shape::settings::stored_shape;
 use crate::plan::unmet_needs::{RowNeed, UnmetNeed, UnmetNeeds};
 use crate::plan::wanted::WEBHOOK_MODE;
@@ -64,7 +64,7 @@ fn has_any_name(names: &BTreeSet<String>, table: &str, parents: &[String]) -> bo
 impl Checks<'_> {
     /// Returns the unmet needs of all destinations, for all tables.
     pub(super) async fn unmet_needs(&self, changes: &Changes<'_>) -> Result<UnmetNeeds> {
-        self.warn_of_polled_filters(changes);
+        self.refuse_polled_filters(changes)?;
 
         let mut unmet = UnmetNeeds::default();
         Box::pin(self.check_old_rows(changes, &mut unmet)).await?;
@@ -75,20 +75,24 @@ impl Checks<'_> {
         Ok(unmet)
     }
 
-    /// Warns of each changed destination whose stored `where` needs old values that no setting can provide.
-    fn warn_of_polled_filters(&self, changes: &Changes<'_>) {
+    /// Fails if a `where` needs old values that no setting can provide.
+    fn refuse_polled_filters(&self, changes: &Changes<'_>) -> Result<()> {
         if !changes.is_polled() {
-            return;
+            return Ok(());
         }
 
-        for destination in changes.destinations.iter().filter(|it| !it.is_empty()) {
-            // For a new condition, a step of the plan has the same warning and asks for consent.
-            if polled_filter_step(destination).is_none()
-                && let Some(warning) = polled_key_warning(destination)
-            {
-                self.context.api.operator().warn(&warning);
-            }
+        for destination in &changes.destinations {
+            let Some(table) = table_with_other_keys(destination) else { continue };
+            let spec = destination.wanted.spec;
+            let line = spec.part.shape.line_of(WHERE, &table, None).unwrap_or(spec.part.line);
+            let cause = format!(
+                "the source has no old values, so {} would get the key of each changed row that \
+                 fails the condition of {table}",
+                spec.key
+            );
+            return Err(self.wanted.spec.mistake(line, cause, OTHER_KEYS_REMEDY));
         }
+        Ok(())
     }
 
     /// Adds the destinations whose `where`, or whose `http.rules` in a webhook that keeps a copy,

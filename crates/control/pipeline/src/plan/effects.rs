@@ -207,9 +207,6 @@ impl Effects {
             let DestinationChange { wanted, change, .. } = destination;
             let shaping = ShapeDifference::of(change).steps(&wanted.part.name, &wanted.spec.key);
             planner.effects.steps.extend(shaping);
-            if changes.is_polled() {
-                planner.effects.steps.extend(events::polled_filter_step(destination));
-            }
             planner.effects.steps.extend(events::steps(destination));
             planner.effects.steps.extend(super::debezium::consent_step(destination));
         }

@@ -7,18 +7,17 @@
 //! names another.
 //!
 //! A polled source sees only the present version of each row. It cannot tell whether a row matched
-//! before, so a destination gets the key of each changed row that fails its `where`.
+//! before, so a `where` would show the key of each changed row that fails it.
 
 use highwater_api::lifecycle::{Effect, PlanStep};
 use highwater_cdc::rules::events::{BEGIN, WHEN, outbox};
+use highwater_cdc::rules::shape::{RowCondition, ShapeSpec};
 use highwater_pipeline_traits::kind::{Settings, setting};
 
 use super::changes::{Change, DestinationChange};
 use super::debezium::KAFKA_SCHEME;
 use super::effects::step;
-use super::shape::effects::ShapeDifference;
 use super::shape::settings::stored_shape;
-use crate::model::listed;
 use crate::model::pipeline::Kind;
 use crate::webhook::WEBHOOK_MODE;
 
@@ -30,6 +29,9 @@ const KEEPS_UPDATES: &str = "2";
 /// The setting with which a webhook of events sends each table's first snapshot. `begin` cannot decide
 /// that, because a copy that becomes a webhook of events has `snapshot` too.
 const SENDS_SNAPSHOT: &str = "http.events.snapshot";
+
+/// The key column of every table of a polled source.
+const POLLED_KEY: &str = "sys_id";
 
 fn has_value(config: &Settings, key: &str, value: &str) -> bool {
     setting(config, key).trim().eq_ignore_ascii_case(value)
@@ -46,46 +48,32 @@ fn rewrites_updates(config: &Settings) -> bool {
         && !has_value(config, VERSION, KEEPS_UPDATES)
 }
 
-/// Returns the warning that a destination's readers see the keys of rows that fail its `where`. The
+/// Returns a table whose condition would show a destination's readers the keys of failing rows. The
 /// caller must have checked that the source is polled.
-pub(crate) fn polled_key_warning(
+pub(crate) fn table_with_other_keys(
     DestinationChange { wanted, change, .. }: &DestinationChange<'_>,
 ) -> Option<String> {
     // A copy other than Kafka has no row with such a key, so the delete leaves no trace.
     if wanted.kind == Kind::Copy && !wanted.url.starts_with(KAFKA_SCHEME) {
         return None;
     }
-    polled_filter_warning(&wanted.spec.key, &change.after)
+    let before = change.before.as_ref().map(stored_shape).unwrap_or_default();
+    newly_undecidable(&before, &stored_shape(&change.after))
 }
 
-/// Describes what a `where` sends for a failing row, if the source has no old values.
-fn polled_filter_warning(key: &str, config: &Settings) -> Option<String> {
-    if !stored_shape(config).has_filters() {
+/// Finds a condition that needs old values. A stored one that already stops its table blocks no other edit.
+fn newly_undecidable(before: &ShapeSpec, after: &ShapeSpec) -> Option<String> {
+    if after.sends_other_keys() {
         return None;
     }
 
-    let keeps_updates = has_value(config, "kafka.mode", "events")
-        || (is_events(config) && !rewrites_updates(config));
-    let effect = if keeps_updates {
-        "each update or delete of a row that fails its where, with only the row's key"
-    } else {
-        "a delete of the row's key for each update or delete of a row that fails its where"
-    };
-    Some(format!(
-        "the source has no old values, so {key} gets {effect}, even if it never got that row"
-    ))
-}
-
-/// Returns the step that asks for consent to [`polled_key_warning`], once for each new condition.
-pub(crate) fn polled_filter_step(destination: &DestinationChange<'_>) -> Option<PlanStep> {
-    let warning = polled_key_warning(destination)?;
-    let tables = ShapeDifference::of(&destination.change).filtered;
-    if tables.is_empty() {
-        return None;
-    }
-
-    let sentence = format!("Show the keys of the other rows of {}: {warning}.", listed(&tables));
-    Some(step(Effect::Reveal, &destination.wanted.part.name, tables, sentence))
+    let (table, _) = after.0.iter().find(|(table, rules)| {
+        let is_stored = !before.sends_other_keys() && before.condition_of(table) == rules.filter();
+        let condition = rules.filter().and_then(|text| RowCondition::parse(text).ok());
+        let columns = condition.as_ref().map(RowCondition::columns).unwrap_or_default();
+        !is_stored && columns.iter().any(|column| !column.eq_ignore_ascii_case(POLLED_KEY))
+    })?;
+    Some(table.clone())
 }
 
 /// Returns the settings to add to the configuration of a new webhook.
@@ -238,15 +226,21 @@ mod tests {
     }
 
     #[test]
-    fn a_filter_without_old_values_gives_events_no_invented_delete() {
-        let released = polled_filter_warning("hook", &webhook(&[FILTER])).unwrap();
-        assert!(released.contains("gets a delete"), "{released}");
-
-        let current = webhook(&[FILTER, (VERSION, KEEPS_UPDATES)]);
-        let current = polled_filter_warning("hook", &current).unwrap();
-        assert!(current.contains("gets each update or delete"), "{current}");
-
-        assert_eq!(polled_filter_warning("hook", &webhook(&[])), None);
+    fn a_polled_source_refuses_a_new_condition_outside_the_key() {
+        let tested = r#"{"t": {"where": "a = 1"}}"#;
+        let allowed = r#"{"t": {"where": "a = 1"}, "*": {"other_keys": "send"}}"#;
+        for (before, after, refused) in [
+            ("", tested, Some("t")),
+            (allowed, tested, Some("t")),
+            (tested, r#"{"t": {"where": "a = 2"}}"#, Some("t")),
+            ("", r#"{"*": {"where": "a = 1"}}"#, Some("*")),
+            (tested, tested, None),
+            ("", allowed, None),
+            ("", r#"{"t": {"where": "sys_id = 'a'"}}"#, None),
+        ] {
+            let [old, new] = [before, after].map(|text| ShapeSpec::parse(text).unwrap());
+            assert_eq!(newly_undecidable(&old, &new).as_deref(), refused, "{before} {after}");
+        }
     }
 
     #[test]

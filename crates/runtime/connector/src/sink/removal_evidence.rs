@@ -55,7 +55,8 @@ pub trait RemovalEvidence: Send + Sync {
     /// Returns true if the worker's cluster has a connector of this name.
     async fn has_connector(&self, name: &str) -> bool;
 
-    /// Returns the operators' requests to rebuild tables, unless this sink cannot follow them.
+    /// Returns the operators' requests to rebuild tables, if this sink follows them or
+    /// [keeps its own state](super::SinkTask::keeps_ledger) in their ledger.
     fn rebuild_store(&self) -> Option<&dyn RebuildStore> {
         None
     }

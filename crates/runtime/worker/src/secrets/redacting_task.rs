@@ -117,6 +117,10 @@ impl SinkTask for Redacting<Box<dyn SinkTask>> {
         self.inner.start(Arc::new(context)).await.map_err(|error| self.redactor.error(error))
     }
 
+    fn keeps_ledger(&self) -> bool {
+        self.inner.keeps_ledger()
+    }
+
     async fn open(&mut self, partitions: &SinkOffsets) -> Result<(), ConnectorError> {
         self.inner.open(partitions).await.map_err(|error| self.redactor.error(error))
     }

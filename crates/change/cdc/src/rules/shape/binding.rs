@@ -105,7 +105,7 @@ impl DestinationShape {
             columns: binder.columns,
             filter,
             is_for_events: self.is_for_events,
-            shows_deleted_keys: self.shows_deleted_keys,
+            must_hide_other_keys: self.must_hide_other_keys,
             warnings: binder.warnings,
         };
         shape.description = shape.describe();

@@ -16,6 +16,10 @@ use crate::rules::reviewed::EVERY_TABLE;
 use crate::rules::{Lineage, Masks, OldValues, Rules, SourceCatalog, SourceColumn};
 use crate::schema::described_types::{DescribedType, DescribedTypes};
 
+/// The remedy for a condition on a column whose old values the source cannot supply.
+pub const OTHER_KEYS_REMEDY: &str = "test only key columns, or give the destination other_keys: send \
+                                     if its readers may see the keys of the other rows";
+
 /// A mistake in a rule, or something that its author should know.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ShapeFinding {
@@ -354,27 +358,30 @@ fn describe(catalog: &SourceCatalog, name: &str, columns: &[SourceColumn]) -> Ta
 impl TableShape {
     /// Fails if readers must not get the key of a row that may never have matched.
     pub(super) fn check_undecided_key(&self) -> Result<(), ShapeError> {
-        if !self.shows_deleted_keys {
+        if !self.must_hide_other_keys {
             return Ok(());
         }
 
         let table = &self.source.table;
         let first = self.source.columns.first();
-        let statement = match first.and_then(|it| DescribedType::of(&self.source, it).database) {
+        let remedy = match first.and_then(|it| DescribedType::of(&self.source, it).database) {
             Some(Dialect::Postgres) => {
                 let parts: Vec<_> =
                     name_parts(table).iter().map(|it| Dialect::Postgres.quote(it)).collect();
-                format!("ALTER TABLE {} REPLICA IDENTITY FULL", parts.join("."))
+                let name = parts.join(".");
+                format!("run in the source database: ALTER TABLE {name} REPLICA IDENTITY FULL")
             }
-            Some(Dialect::MySql) => "SET GLOBAL binlog_row_image = FULL".to_owned(),
-            // No statement would help. For a source without any old rows, the plan asks for consent.
-            _ => return Ok(()),
+            Some(Dialect::MySql) => {
+                "run in the source database: SET GLOBAL binlog_row_image = FULL".to_owned()
+            }
+            // No statement makes the other sources log the missing value.
+            _ => OTHER_KEYS_REMEDY.to_owned(),
         };
         let what = format!(
             "the source does not log the old rows of {table}, so a change could show the key of a row \
              that fails the condition"
         );
-        Err(self.error(what, &format!("run in the source database: {statement}")))
+        Err(self.error(what, &remedy))
     }
 
     fn tests_other_than_key(&self) -> bool {

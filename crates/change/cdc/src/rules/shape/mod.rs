@@ -26,7 +26,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-pub use check::ShapeFinding;
+pub use check::{OTHER_KEYS_REMEDY, ShapeFinding};
 pub use error::{STOPPED, ShapeError, ShapeRule};
 pub use mask::{ColumnMask, MaskError, MaskSpec};
 pub use parser::{
@@ -37,6 +37,7 @@ pub use record::{is_cascade_only, without_statements};
 pub(super) use rows::{is_placeholder, text_of};
 pub use shaper::{ShapedRecord, TrailShaper};
 pub use spec::{
-    DestinationShape, KEYS, MASK_KEY, MASK_KEY_ID, SETTING, ShapeSpec, TableShapeSpec, mask_key_id,
+    DestinationShape, KEYS, MASK_KEY, MASK_KEY_ID, OtherKeys, SETTING, ShapeSpec, TableShapeSpec,
+    mask_key_id,
 };
 pub use table::{ShapedColumn, TableShape};

@@ -187,7 +187,10 @@ impl TableShape {
         let old = old.or_else(|| new.clone().map(|new| self.key_only(new)));
         let old = old.ok_or_else(|| self.missing_value_error("its old row"))?;
         let old_matches = self.test_row(&old)?;
-        if old_matches.is_none() && (has_old || !new_matches) {
+        // The key of a matching new row is no secret.
+        let has_key_of =
+            |new: &JsonCells<'a>| self.key_only(old.clone()) == self.key_only(new.clone());
+        if old_matches.is_none() && !(new_matches && new.as_ref().is_some_and(has_key_of)) {
             self.check_undecided_key()?;
         }
         if self.is_for_events && operation == Operation::Update {

@@ -83,6 +83,18 @@ pub struct TableShapeSpec {
     /// The tables and columns that the file lists as `reviewed`. Only [`EVERY_TABLE`] has them.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub released: BTreeSet<String>,
+    /// The treatment of a change that may show the key of a row outside the condition. Without it, the
+    /// table stops. Only [`EVERY_TABLE`] has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub other_keys: Option<OtherKeys>,
+}
+
+/// The value of `other_keys`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum OtherKeys {
+    /// The change is sent with only its key.
+    Send,
 }
 
 impl ShapeSpec {
@@ -124,6 +136,11 @@ impl ShapeSpec {
             Some(new) => new == NewNames::Hold,
             None => self.0.values().any(|table| !table.mask.is_empty()),
         }
+    }
+
+    /// Returns true if readers may get the keys of rows that fail a condition.
+    pub fn sends_other_keys(&self) -> bool {
+        self.0.get(EVERY_TABLE).is_some_and(|general| general.other_keys.is_some())
     }
 
     /// Returns true if a plan has stored the reviewed names as labels.
@@ -233,6 +250,7 @@ impl ShapeEntry {
             reviewed: spec.reviewed.clone(),
             labelled: spec.labelled,
             released: spec.released.clone(),
+            other_keys: spec.other_keys,
             ..TableShapeSpec::default()
         };
         if table == EVERY_TABLE && *spec != general {
@@ -240,9 +258,10 @@ impl ShapeEntry {
             return Err(ShapeRule::Where.error(table, what, "name the table in the other rules"));
         }
         let has_review = spec.new.is_some() || spec.reviewed.is_some() || !spec.released.is_empty();
-        if table != EVERY_TABLE && has_review {
-            let what = "it applies to the whole destination";
-            return Err(ShapeRule::New.error(table, what, "move it to the entry *"));
+        if table != EVERY_TABLE && (has_review || spec.other_keys.is_some()) {
+            let rule = if has_review { ShapeRule::New } else { ShapeRule::Where };
+            let what = "new, reviewed and other_keys apply to the whole destination";
+            return Err(rule.error(table, what, "move them to the entry *"));
         }
 
         let condition = spec.filter().map(RowCondition::parse).transpose();
@@ -296,7 +315,7 @@ pub struct DestinationShape {
     pub(super) every_table: Option<ShapeEntry>,
     pub(super) key: Option<hmac::Key>,
     pub(super) is_for_events: bool,
-    pub(super) shows_deleted_keys: bool,
+    pub(super) must_hide_other_keys: bool,
 }
 
 impl DestinationShape {
@@ -341,8 +360,11 @@ impl DestinationShape {
         }
 
         let key = key.map(|key| hmac::Key::new(hmac::HMAC_SHA256, key.as_bytes()));
-        // A review changes no rule, so a webhook's dead letters stay valid.
-        let rules = spec.clone().with_reviewed(None).with_general(|it| it.released.clear());
+        // Neither a review nor `other_keys` changes a rule, so dead letters and positions stay valid.
+        let rules = spec.clone().with_reviewed(None).with_general(|general| {
+            general.released.clear();
+            general.other_keys = None;
+        });
         let rules = rules.to_setting();
         let digest = new_id(&[&rules, &key.as_ref().map(key_id).unwrap_or_default()]);
         Ok(Self {
@@ -352,7 +374,7 @@ impl DestinationShape {
             every_table,
             key,
             is_for_events: false,
-            shows_deleted_keys: false,
+            must_hide_other_keys: false,
         })
     }
 
@@ -369,10 +391,10 @@ impl DestinationShape {
     }
 
     /// Returns the rules for a destination whose readers see the key of every delete, even if they
-    /// never had its row.
+    /// never had its row. Such a change then fails, unless the rules have `other_keys`.
     #[must_use]
     pub fn showing_deleted_keys(self) -> Self {
-        Self { shows_deleted_keys: true, ..self }
+        Self { must_hide_other_keys: !self.spec.sends_other_keys(), ..self }
     }
 
     /// Returns true if there are no rules.

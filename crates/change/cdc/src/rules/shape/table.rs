@@ -56,7 +56,7 @@ pub struct TableShape {
     pub(super) members: Vec<MemberNames>,
     pub(super) filter: Option<BoundCondition>,
     pub(super) is_for_events: bool,
-    pub(super) shows_deleted_keys: bool,
+    pub(super) must_hide_other_keys: bool,
     pub(super) fingerprint: String,
     pub(super) warnings: Vec<String>,
 }

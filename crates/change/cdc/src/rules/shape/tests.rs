@@ -120,29 +120,47 @@ fn an_update_that_crosses_a_condition_stays_an_update_for_events() {
 
 #[test]
 fn a_condition_shows_no_key_of_a_row_without_its_old_values() {
-    let spec = ShapeSpec::parse(r#"{"t": {"where": "region = 'eu'"}}"#).unwrap();
-    let copy = DestinationShape::new(spec, None).unwrap();
-    let mut source = people();
-    DescribedTypes::new(Dialect::Postgres).store_in(&mut source);
-    let [copy, topic] = [copy.clone(), copy.showing_deleted_keys()]
-        .map(|shape| shape.bind(&Lineage::default(), &source, &[]).unwrap().unwrap());
+    let [copy, allowed] = [json!({}), json!({"other_keys": "send"})].map(|general| {
+        let rules = json!({"t": {"where": "region = 'eu'"}, "*": general});
+        DestinationShape::new(ShapeSpec::parse(&rules.to_string()).unwrap(), None).unwrap()
+    });
+    assert_eq!(copy.digest(), allowed.digest());
+    let shapes = [copy.clone(), allowed.showing_deleted_keys(), copy.showing_deleted_keys()];
 
     let inside = json!({"id": 1, "region": "eu", "note": "a"});
     let outside = json!({"id": 2, "region": "us", "note": "b"});
-    let key = json!({"id": 2});
+    let [own_key, other_key] = [1, 2].map(|id| json!({ "id": id }));
     let absent = Value::Null;
-    for (op, before, after, fails) in [
-        ("u", &absent, &inside, false),
-        ("u", &outside, &outside, false),
-        ("u", &absent, &outside, true),
-        ("u", &key, &inside, true),
-        ("d", &key, &absent, true),
+    let statement = r#"run in the source database: ALTER TABLE "s"."t" REPLICA IDENTITY FULL"#;
+    for (dialect, expected) in [
+        (Some(Dialect::Postgres), statement),
+        (Some(Dialect::Oracle), OTHER_KEYS_REMEDY),
+        (Some(Dialect::SqlServer), OTHER_KEYS_REMEDY),
+        (None, OTHER_KEYS_REMEDY),
     ] {
-        let change = record(op, before, after, "");
-        assert!(sent(&copy, &change).is_ok());
-        let remedy = sent(&topic, &change).err().map(|error| error.remedy);
-        let expected = r#"run in the source database: ALTER TABLE "s"."t" REPLICA IDENTITY FULL"#;
-        assert_eq!(remedy.as_deref(), fails.then_some(expected), "{op} {before} {after}");
+        let mut source = people();
+        match dialect {
+            Some(dialect) => DescribedTypes::new(dialect).store_in(&mut source),
+            None => source.columns.iter_mut().for_each(|column| column.type_id.clear()),
+        }
+        let [copy, allowed, topic] = shapes
+            .each_ref()
+            .map(|it| it.bind(&Lineage::default(), &source, &[]).unwrap().unwrap());
+
+        for (op, before, after, fails) in [
+            ("u", &absent, &inside, false),
+            ("u", &own_key, &inside, false),
+            ("u", &outside, &outside, false),
+            ("u", &absent, &outside, true),
+            ("u", &other_key, &inside, true),
+            ("d", &other_key, &absent, true),
+        ] {
+            let change = record(op, before, after, "");
+            assert_eq!(sent(&allowed, &change), Ok(sent(&copy, &change).unwrap()));
+            let remedy = sent(&topic, &change).err().map(|error| error.remedy);
+            let case = format!("{dialect:?} {op} {before} {after}");
+            assert_eq!(remedy.as_deref(), fails.then_some(expected), "{case}");
+        }
     }
 }
 

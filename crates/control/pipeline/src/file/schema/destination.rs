@@ -48,6 +48,9 @@ pub(super) struct Destination {
     new: Option<NewNames>,
     /// The later tables and columns that are sent as they are, as TABLE or TABLE.COLUMN.
     reviewed: Option<Names>,
+    /// Lets a webhook, a stream or Kafka get the key of a changed row that fails where, if the source
+    /// has no old row. By default, the table stops.
+    other_keys: Option<OtherKeys>,
     /// The condition that a row must match, by table, such as region = 'eu' and total >= 10. The
     /// table * stands for all others.
     r#where: Option<Rules<String>>,
@@ -104,6 +107,12 @@ enum Mode {
 #[schemars(rename_all = "lowercase")]
 enum NewNames {
     Hold,
+    Send,
+}
+
+#[derive(JsonSchema)]
+#[schemars(rename_all = "lowercase")]
+enum OtherKeys {
     Send,
 }
 

@@ -16,7 +16,7 @@ use crate::plan::effects::step;
 #[derive(Default)]
 pub(crate) struct ShapeDifference {
     /// The tables with a new or changed condition.
-    pub(crate) filtered: Vec<String>,
+    filtered: Vec<String>,
     /// The tables whose stored condition no longer applies.
     unfiltered: Vec<String>,
     hidden: Vec<String>,
@@ -29,6 +29,8 @@ pub(crate) struct ShapeDifference {
     held: Vec<String>,
     /// The kinds of later data that no longer wait.
     unheld: Vec<String>,
+    /// The rows whose keys `other_keys` begins to send.
+    other_keys: Vec<String>,
 }
 
 impl ShapeDifference {
@@ -52,6 +54,10 @@ impl ShapeDifference {
             difference.compare_names(table, old, new);
         }
         difference.compare_reviews(before, after);
+        // A destination that had no condition has had these keys already.
+        if before.has_filters() && !before.sends_other_keys() && after.sends_other_keys() {
+            difference.other_keys.push("the rows that fail a condition".to_owned());
+        }
         difference
     }
 
@@ -147,6 +153,7 @@ impl ShapeDifference {
             (Effect::Reveal, &self.unmasked, "Send the original values of", "to"),
             (Effect::Hide, &self.held, "Hold", "for a review in"),
             (Effect::Reveal, &self.unheld, "Send unreviewed", "to"),
+            (Effect::Reveal, &self.other_keys, "Send the keys of", "to"),
             (Effect::Change, &self.renamed, "Write", "in"),
         ];
 
@@ -199,6 +206,8 @@ mod tests {
 
         assert!(effects("where: {t: a = 1}", "where: {t: a=1}", false).is_empty());
         assert_eq!(effects("where: {t: a = 1}", "where: {t: a = 2}", false), [Hide, Reveal]);
+        let with_keys = "{where: {t: a = 1}, other_keys: send}";
+        assert_eq!(effects("where: {t: a = 1}", with_keys, false), [Reveal]);
         assert_eq!(effects("mask: {t.a: null}", "mask: {t.a: hash}", false), [Reveal]);
         assert_eq!(effects("mask: {t.a: hash}", "mask: {t.a: hash}", true), [Reveal]);
     }

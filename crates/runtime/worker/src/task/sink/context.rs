@@ -16,6 +16,7 @@ use highwater_kafka_client::OffsetSpec;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
+use super::backlog::OpenBacklog;
 use super::offset_tracker::SinkOffsetTracker;
 use super::reporter::Reporter;
 use crate::config::{ErrorTolerance, Stage, ToleranceDecision, WorkerConfig, or_tolerated};
@@ -33,12 +34,15 @@ pub(crate) struct WorkerSinkContext {
     pub(crate) task: u32,
     /// The sink's class name.
     pub(crate) class: &'static str,
+    /// Whether the sink follows rebuilds, or keeps its own state in their ledger.
+    pub(crate) has_ledger: bool,
     pub(crate) tolerance: ErrorTolerance,
     pub(crate) dead_letters: Option<tokio::sync::Mutex<DeadLetters>>,
     pub(crate) reporter: Reporter,
     pub(crate) cluster: Cluster,
     pub(crate) tracker: Mutex<SinkOffsetTracker>,
     pub(crate) rewinds: Mutex<SinkOffsets>,
+    pub(crate) backlog: Mutex<OpenBacklog>,
     pub(crate) commit_asked: AtomicBool,
     /// Ends the task's wait for records when an early commit is requested.
     pub(crate) wake: Notify,
@@ -270,10 +274,13 @@ impl SinkContext for WorkerSinkContext {
         &self,
         topic: &str,
     ) -> Result<Vec<TableDescription>, ConnectorError> {
-        match self.topic_id(topic).await? {
-            Some(_) => table_descriptions(&self.cluster, topic).await,
-            None => Ok(Vec::new()),
+        if self.topic_id(topic).await?.is_none() {
+            return Ok(Vec::new());
         }
+
+        let mut tables = table_descriptions(&self.cluster, topic).await?;
+        self.backlog.lock().describe(topic, &mut tables);
+        Ok(tables)
     }
 
     async fn report(
@@ -312,17 +319,8 @@ impl RemovalEvidence for WorkerSinkContext {
     }
 
     fn rebuild_store(&self) -> Option<&dyn RebuildStore> {
-        let (pipeline, _) = self.planned.get()?;
-        // A webhook gets no rebuilds, but keeps its stopped tables there.
-        let is_webhook = pipeline.config.given("http.url").is_some();
-        if takes_repairs(&pipeline.config) || is_webhook { Some(self) } else { None }
+        if self.has_ledger { Some(self) } else { None }
     }
-}
-
-/// Returns true if a sink with this configuration receives the reads that are addressed to it.
-pub(super) fn takes_repairs(config: &Config) -> bool {
-    matches!(config.text("write.mode"), "mirror" | "soft_delete")
-        && config.text("kafka.mode") != "events"
 }
 
 #[async_trait]

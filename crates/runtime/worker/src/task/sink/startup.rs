@@ -5,13 +5,13 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use highwater_cdc::rules::events::outbox;
-use highwater_connector::ConnectorError;
+use highwater_connector::{Config, ConnectorError};
 use highwater_kafka_client::{Consumer, OffsetReset};
 use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 
 use super::batch::SinkBatch;
-use super::context::{WorkerSinkContext, takes_repairs};
+use super::context::WorkerSinkContext;
 use super::group_expiry::{UncopiedOffsets, has_copies};
 use super::partial_rows::PartialRowWatch;
 use super::poll_loop::RunningSink;
@@ -58,16 +58,19 @@ pub(crate) async fn open(
         }
         _ => None,
     };
+    let takes_repairs = takes_repairs(config);
     let context = WorkerSinkContext {
         connector: name.clone(),
         task: *task,
         class: connector.classes().first().copied().unwrap_or_default(),
+        has_ledger: takes_repairs || sink_task.keeps_ledger(),
         tolerance,
         dead_letters,
         reporter: Reporter::new(cluster, settings),
         cluster: cluster.clone(),
         tracker: Default::default(),
         rewinds: Default::default(),
+        backlog: Default::default(),
         commit_asked: AtomicBool::new(false),
         wake: Default::default(),
         meter,
@@ -102,13 +105,19 @@ pub(crate) async fn open(
         outbox_prefix: outbox::prefix_of(pipeline.config.text(outbox::SETTING)),
         partial_rows: PartialRowWatch::new(pipeline),
         generations: Default::default(),
-        takes_repairs: takes_repairs(&pipeline.config),
+        takes_repairs,
         starts: Starts::new(
             sink.begin,
             matches!(sink.consumer.reset, OffsetReset::Earliest),
             RowNeeds::of(pipeline),
         ),
     })
+}
+
+/// Returns true if a sink with this configuration receives the reads that are addressed to it.
+fn takes_repairs(config: &Config) -> bool {
+    matches!(config.text("write.mode"), "mirror" | "soft_delete")
+        && config.text("kafka.mode") != "events"
 }
 
 /// Returns the timeout for a sink to report its durable offsets: half the maximum poll interval. A
