@@ -55,6 +55,16 @@ class Waiting(ShopTest):
         self.expect_all_changes_once()
         self.assertNotIn("CARD", self.sent())
 
+    def test_a_new_table_without_events_does_not_wait(self):
+        self.serve()
+        self.start(format="simple", mask={"customers.card": "hidden"})
+        for statement in ("CREATE TABLE cards (id int PRIMARY KEY)", "ALTER TABLE cards ADD a int", "DROP TABLE cards"):
+            self.sql(statement)
+            await_barrier(self.server, "shop")
+        self.sql("INSERT INTO orders (id, note) VALUES (101, 'fence')")
+        wait_until("the fence arrives", lambda: "fence" in self.sent(), details=self.status)
+        wait_until("no table waits", lambda: "for a review" not in self.status(), details=self.status)
+
     def test_a_rejected_row_holds_back_only_its_table(self):
         self.sql("CREATE TABLE cards (id int PRIMARY KEY, note text, card text)")
         self.receiver.respond = lambda request: 422 if b"CARD" in request.body else 200

@@ -1,6 +1,7 @@
 //! The `SourceConnector` implementation, shared by all PostgreSQL sources.
 
 use std::cmp::Ordering;
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -217,7 +218,8 @@ impl SourceConnector for PostgresConnector {
 
     async fn protect(&self, config: &Config) -> Result<(), ConnectorError> {
         let settings = Settings::new(config)?;
-        let Some(mut guard) = IdentityGuard::new(&settings) else { return Ok(()) };
+        let Some(mut guard) = IdentityGuard::new(&settings, HashSet::new()) else { return Ok(()) };
+        guard.consult_statistics(&settings.login).await?;
         loop {
             guard.run_session(&settings, &settings.login, || {}).await?;
         }

@@ -182,7 +182,8 @@ impl SourceTask for PostgresTask {
         opened.delivery.flush(&mut self.initial);
         opened.delivery.must_store = !self.initial.is_empty();
         let findings = std::mem::take(&mut opened.findings);
-        self.watch = Some(Watch::spawn(&self.settings, Arc::clone(&store), findings));
+        let identified = opened.delivery.tracker.files().identified;
+        self.watch = Some(Watch::spawn(&self.settings, Arc::clone(&store), findings, identified));
         if opened.first.is_some() {
             self.phase = Phase::Snapshot(Box::new(opened));
             return Ok(());

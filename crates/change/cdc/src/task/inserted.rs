@@ -35,6 +35,8 @@ pub struct InsertedRows {
     counts: HashMap<RowHash, u32>,
     /// The log position before which all records have been examined.
     examined_until: String,
+    /// Whether the trail has been read. It can have late inserts at `examined_until` itself.
+    has_searched: bool,
     /// The position from which late inserts are ignored, because the snapshot has passed their rows.
     /// This keeps a large table out of memory.
     passed_from: Option<String>,
@@ -44,12 +46,13 @@ impl InsertedRows {
     /// Starts with a table that has no record before the log position `from`. `resumed_from` is the
     /// position at which its snapshot began, if that continues after the rows that it has written.
     pub fn new(table: String, from: String, resumed_from: Option<String>) -> Self {
-        Self { table, counts: HashMap::new(), examined_until: from, passed_from: resumed_from }
+        let counts = HashMap::new();
+        Self { table, counts, examined_until: from, has_searched: false, passed_from: resumed_from }
     }
 
     /// Returns true if the changes before the log position `position` have been examined.
     pub fn has_reached(&self, position: &str) -> bool {
-        self.examined_until.as_str() >= position
+        self.has_searched && self.examined_until.as_str() >= position
     }
 
     /// Examines the trail's new records. It must have every change before `position`, and no other.
@@ -82,6 +85,7 @@ impl InsertedRows {
             }
         }
         position.clone_into(&mut self.examined_until);
+        self.has_searched = true;
         self.passed_from = Some(position.to_owned());
     }
 
@@ -243,6 +247,18 @@ mod tests {
             (6, "r", [None, Some(7)]),
         ];
         assert_eq!(late(&trail, &[1, 3, 4, 5, 6, 7], true), [1, 3, 5, 7]);
+    }
+
+    #[test]
+    fn a_read_that_restarts_at_its_first_position_searches_the_trail() {
+        let mut rows = InsertedRows::new("s.t".to_owned(), "5".to_owned(), None);
+        assert!(!rows.has_reached("5"));
+
+        let mut search = BackwardSearch::default();
+        let _ = search.visit(&rows, record(5, "c", [None, Some(1)], false));
+        rows.apply(search, "5");
+        assert!(rows.has_reached("5"));
+        assert_eq!(rows.counts.len(), 1);
     }
 
     #[test]

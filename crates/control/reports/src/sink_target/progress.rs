@@ -17,6 +17,10 @@ use crate::detailed_status::{ConnectorPart, DetailedStatus};
 
 const INCOMPLETE: &str = "The sink reports that the copy is incomplete.";
 
+const STOPPED: &str = "The sink has stopped it, and its changes wait in the log.";
+
+const BEHIND: &str = "It was stopped, and is catching up.";
+
 const UNFILLED: &str = "It, or one of its columns, is newly selected and has no snapshot yet.";
 
 /// A table's state, with its reason and numbers. 64-bit numbers are strings (rule U1).
@@ -85,6 +89,11 @@ fn incomplete_copies(sink: &DetailedStatus) -> Vec<&str> {
     list.map(|list| list.split(", ").collect()).unwrap_or_default()
 }
 
+/// Returns the tables in one of a sink's facts.
+fn listed<'a>(sink: &'a DetailedStatus, fact: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+    sink.task_fact(fact).into_iter().flat_map(|list| list.split(", "))
+}
+
 /// Returns true if a sink reports that its copy of a table differs from the source.
 pub(crate) fn has_incomplete_copy(sink: &DetailedStatus) -> bool {
     !incomplete_copies(sink).is_empty()
@@ -119,12 +128,17 @@ impl Replication {
             let table = subject.table;
             let unfinished =
                 self.unfinished(table, snapshots.get(table).copied(), stale.get(table).copied());
+            let is_in = |fact: &str| listed(&self.sink, fact).any(|name| subject.is_named(name));
             if let Some(progress) = unfinished {
                 progress
+            } else if is_in("tables_stopped") {
+                Progress::because(State::Stale, STOPPED)
             } else if self.lists("tables_unfilled", table) {
                 Progress::because(State::Stale, UNFILLED)
             } else if defects.iter().any(|name| subject.is_named(name)) {
                 Progress::because(State::Stale, INCOMPLETE)
+            } else if is_in("tables_behind") {
+                Progress::because(State::Waiting, BEHIND)
             } else {
                 settled.clone()
             }
@@ -134,7 +148,7 @@ impl Replication {
 
     /// Returns true if one of the sink's facts is a list that has this table.
     pub(super) fn lists(&self, name: &str, table: &str) -> bool {
-        self.sink.task_fact(name).is_some_and(|list| list.split(", ").any(|listed| listed == table))
+        listed(&self.sink, name).any(|own| own == table)
     }
 
     /// Returns the progress of a table whose current rows have not all reached the target.
@@ -307,6 +321,13 @@ mod tests {
         assert_eq!(states(|it| it.sink = failed), [Unknown, Unknown]);
         assert_eq!(states(|it| it.source = connector("PAUSED", json!({}))), [Copied, Copied]);
         assert_eq!(states(|it| it.began_at_end = true), [State::ChangesOnly, State::ChangesOnly]);
+    }
+
+    #[test]
+    fn a_table_that_waits_in_the_trail_is_not_current() {
+        for (fact, state) in [("tables_stopped", State::Stale), ("tables_behind", State::Waiting)] {
+            assert_eq!(states(|it| it.sink = sink_with(fact, "s.b")), [State::Following, state]);
+        }
     }
 
     #[test]

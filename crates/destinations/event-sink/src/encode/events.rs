@@ -1,6 +1,6 @@
 //! Applies a receiver's rules to the shared selection of events, for `mode: events`. No I/O.
 
-use highwater_cdc::decode::ChangeEvent;
+use highwater_cdc::decode::{ChangeEvent, Operation};
 use highwater_cdc::rules::Aliases;
 use highwater_connector::LogRecord;
 use highwater_sink_task::events::EventSelector;
@@ -24,8 +24,12 @@ impl Encoder {
             lists_tables: !settings.rules.is_empty(),
             missed: &mut self.missed,
         };
-        selector.select(record, change, |it| {
+        // These bodies have no form for a migration, so one must not stop its table either.
+        let is_unsent =
+            change.operation == Operation::Ddl && (settings.is_simple() || settings.is_per_row());
+        let is_selected = selector.select(record, change, |it| {
             settings.rules.show(it, aliases) && (is_of_outbox || settings.when.show(it, aliases))
-        })
+        });
+        is_selected && !is_unsent
     }
 }

@@ -234,7 +234,10 @@ impl Encoder {
             let messages = self.encode_dead_letter(original, topic_id, change, aliases)?;
             return self.finish(messages, (original, change), shared_aliases);
         }
-        self.check_shape(original, change, aliases)?;
+        // A destination of events has no rows that could become wrong, so only its events stop a table.
+        if self.settings.mode != Some(Mode::Events) {
+            self.check_shape(original, change, aliases)?;
+        }
 
         self.note_undecided(change, aliases);
         self.note_migrations(&original.from.topic, change, aliases);

@@ -94,11 +94,8 @@ impl Encoder {
             change
         };
 
-        let is_events = settings.mode == Some(Mode::Events);
-        // A tombstone repeats its delete, and a migration is no event.
-        let is_left_out = change.operation == Operation::Tombstone
-            || change.operation == Operation::Ddl && is_events;
-        if settings.is_simple() && is_left_out {
+        // A tombstone repeats its delete.
+        if settings.is_simple() && change.operation == Operation::Tombstone {
             return Ok(None);
         }
 

@@ -23,9 +23,13 @@ use highwater_sink_task::waits::{
     Concern, Holds, Reach, Sequel, Stop, StopKind, Subject, Subjects, WaitStatus, Waits,
     note_of_position,
 };
+use serde::{Deserialize, Serialize};
 
 use self::ledger::{Ledger, StoredWaits};
 use crate::delivery::{Engine, Queue, Refusal};
+
+/// The id of the stored note that has a [`Loss`] until its gap has left the queue.
+const LOSS_NOTE: &str = "loss";
 
 /// The standing of a record that has been read.
 pub(crate) enum Standing {
@@ -37,10 +41,22 @@ pub(crate) enum Standing {
     Lacking(Arc<Subject>),
 }
 
-/// The records that retention has deleted while tables waited for them.
+/// The records that retention has deleted while tables waited for them. Its JSON is a stored format.
+#[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Loss {
-    pub(crate) tables: Vec<String>,
+    pub(crate) tables: BTreeSet<String>,
     pub(crate) offsets: Range<i64>,
+}
+
+impl Loss {
+    fn merge(mut self, other: Self) -> Self {
+        self.tables.extend(other.tables);
+        if !other.offsets.is_empty() {
+            let Range { start, end } = other.offsets;
+            self.offsets = self.offsets.start.min(start)..self.offsets.end.max(end);
+        }
+        self
+    }
 }
 
 /// The knowledge that one pass through the trail leaves to the task's next.
@@ -48,6 +64,8 @@ pub(crate) struct Loss {
 pub(crate) struct Handover {
     holds: Holds,
     lacks_from: BTreeMap<String, i64>,
+    /// Whether a stored loss has been reported. A pass ends only when the queue is empty.
+    has_sent_gap: bool,
 }
 
 /// The partition in which a pass begins.
@@ -80,6 +98,8 @@ pub(crate) struct Pass {
     excuses: BTreeMap<String, i64>,
     /// The tables for which this pass has given up a record.
     given_up: BTreeSet<String>,
+    /// The loss whose gap may still be in the queue.
+    unreported: Option<Loss>,
     /// Whether the pass has chosen its own start, and has not read a record yet.
     pub(crate) is_rewound: bool,
 }
@@ -95,7 +115,7 @@ impl Pass {
         context: &dyn SinkContext,
         Opening { partition, topic_id, group_offset, is_trail, keeps_rows }: Opening<'_>,
         ledger: &Ledger,
-        Handover { holds, lacks_from: known }: Handover,
+        Handover { holds, lacks_from: known, has_sent_gap }: Handover,
     ) -> Result<(Self, Option<Loss>), ConnectorError> {
         let stored = ledger.waits_in(partition.to_string());
         // Outside a replay's offsets, the replay has ended, or an operator has moved the group.
@@ -113,9 +133,12 @@ impl Pass {
 
         let needed = waits.behind().into_values().min();
         let first = if needed.is_some() { context.first_offset(partition).await? } else { 0 };
-        let tables = waits.give_up_before(first);
+        let tables = BTreeSet::from_iter(waits.give_up_before(first));
         let offsets = needed.unwrap_or(0)..first;
         let loss = (!tables.is_empty()).then_some(Loss { tables, offsets });
+        let earlier = stored.notes.get(LOSS_NOTE).filter(|_| !has_sent_gap);
+        let earlier = earlier.and_then(|note| serde_json::from_str::<Loss>(note).ok());
+        let loss = earlier.into_iter().chain(loss).reduce(Loss::merge);
 
         let mut lacks_from = waits.behind();
         for (table, offset) in &mut lacks_from {
@@ -138,6 +161,7 @@ impl Pass {
             lacks_from,
             excuses: waits.excuses(),
             given_up: BTreeSet::new(),
+            unreported: loss.clone().filter(|loss| !loss.offsets.is_empty()),
             is_rewound: start != group_offset,
             waits,
         };
@@ -340,7 +364,7 @@ impl Pass {
         for table in released {
             holds.release(&table);
         }
-        Handover { holds, lacks_from: self.lacks_from }
+        Handover { holds, lacks_from: self.lacks_from, has_sent_gap: true }
     }
 
     /// Moves the positions to `durable`, and stores them. The group's offset may then follow.
@@ -351,6 +375,8 @@ impl Pass {
     ) -> Result<(), ConnectorError> {
         // The worker has committed the offset of the previous call since.
         let replay = self.unfinished_replay();
+        // The gap has the last lost offset, and holds `durable` back while it is queued.
+        self.unreported.take_if(|loss| durable >= loss.offsets.end);
         if durable >= self.reading {
             let stops = self.waits.holds().stops();
             let excuses: Vec<_> = stops
@@ -380,7 +406,11 @@ impl Pass {
         context: &dyn SinkContext,
         replay: Option<Range<i64>>,
     ) -> Result<(), ConnectorError> {
-        let changes = self.waits.changes();
+        let mut changes = self.waits.changes();
+        let loss = self.unreported.as_ref().and_then(|loss| serde_json::to_string(loss).ok());
+        if loss.as_ref() != self.stored.notes.get(LOSS_NOTE) {
+            changes.push((LOSS_NOTE.to_owned(), loss));
+        }
         if changes.is_empty() && replay == self.stored.replay {
             return Ok(());
         }

@@ -298,7 +298,8 @@ async fn a_stop_of_an_earlier_release_continues_with_what_the_trail_has() {
         site.ledger.lock().stopped.insert(stop.to_owned());
         site.append([('a', 1), ('b', 1), ('a', 2), ('b', 2), ('a', 3), ('b', 3)]);
 
-        Worker::start(&site, 6).await.run(10).await;
+        // The crash precedes the delivery of the gap.
+        Worker::start(&site, 6).await.crash().await.run(10).await;
         assert_eq!(site.take_received(), expected);
         assert_eq!(*site.ledger.lock(), RebuildLedger::default());
     }

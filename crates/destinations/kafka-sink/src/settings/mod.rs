@@ -279,7 +279,7 @@ fn read_selection(config: &Config) -> Result<Selection, Problem> {
     let selection = Selection::read(config)?;
     let when = When::read(config)?;
     if is_events(config) {
-        Ok(selection.for_events(when))
+        Ok(selection.for_events(when, config.text(BEGIN) == "snapshot"))
     } else if when.is_empty() {
         Ok(selection)
     } else {

@@ -6,8 +6,9 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use highwater_cdc::decode::ChangeEvent;
-use highwater_cdc::rules::events::When;
+use highwater_cdc::decode::{ChangeEvent, Operation};
+use highwater_cdc::defaults;
+use highwater_cdc::rules::events::{When, is_event};
 use highwater_cdc::rules::shape::{ShapeError, TrailShaper, without_statements};
 use highwater_cdc::rules::{Aliases, Warning};
 use highwater_cdc::schema::CHANGES_REPLACED;
@@ -20,6 +21,7 @@ use super::{Selection, Selector};
 /// One task's `when` rules.
 pub(super) struct EventSelection {
     when: When,
+    sends_first_rows: bool,
     /// Builds the gap records.
     shaper: TrailShaper,
     /// The other names of each table version and its columns, such as those before a rename.
@@ -34,6 +36,7 @@ impl EventSelection {
     pub(super) fn of(selection: &Selection) -> Option<Self> {
         Some(Self {
             when: selection.events.clone()?,
+            sends_first_rows: selection.sends_first_rows,
             shaper: TrailShaper::new(selection.shape.clone()),
             aliases: HashMap::new(),
             undecided: BTreeMap::new(),
@@ -43,6 +46,22 @@ impl EventSelection {
     /// Returns true if the decision about a record depends on its values.
     pub(super) const fn compares_values(&self) -> bool {
         !self.when.is_empty()
+    }
+
+    /// Returns false for a kind of record that the sink never sends.
+    pub(super) fn may_send(&self, record: &LogRecord, event: &ChangeEvent<'_>) -> bool {
+        match event.operation {
+            Operation::Ddl => false,
+            Operation::Gap if event.envelope.code.as_deref() == Some(defaults::CODE) => false,
+            Operation::SnapshotRow | Operation::Gap if self.sends_first_rows => true,
+            _ => is_event(record, event),
+        }
+    }
+
+    /// Returns true for a mark that shows the sink which rows are a table's first ones. It has no values.
+    pub(super) const fn needs_mark(&self, event: &ChangeEvent<'_>) -> bool {
+        self.sends_first_rows
+            && matches!(event.operation, Operation::SnapshotBegin | Operation::SnapshotEnd)
     }
 
     /// Discards the cached aliases. A new version of a table can add names to its earlier versions.
@@ -97,5 +116,32 @@ impl EventSelection {
         let undecided = self.undecided.iter();
         undecided
             .map(|(table, text)| CodedWarning::new(Warning::UNDECIDABLE, [table], text.clone()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::super::tests::{event, record};
+    use super::*;
+
+    /// Returns the operations that the sink may send.
+    fn sent(sends_first_rows: bool) -> Vec<&'static str> {
+        let selection = Selection::default().for_events(When::default(), sends_first_rows);
+        let events = EventSelection::of(&selection).unwrap();
+        let mut operations = vec!["c", "r", "ddl", "snapshot_begin", "snapshot_end"];
+        operations.retain(|op| {
+            let value = json!({ "op": op, "source": { "schema": "s", "table": "t" } }).to_string();
+            let record = record(&value);
+            events.may_send(&record, &event(&record))
+        });
+        operations
+    }
+
+    #[test]
+    fn only_changes_and_first_rows_may_be_sent() {
+        assert_eq!(sent(false), ["c"]);
+        assert_eq!(sent(true), ["c", "r"]);
     }
 }

@@ -79,6 +79,8 @@ pub struct Selection {
     is_shaped: bool,
     /// The triggers of a destination of events. `None` for a copy.
     events: Option<When>,
+    /// Whether a destination of events begins with the tables' existing rows.
+    sends_first_rows: bool,
     /// Whether `shape` has [`STAND_IN_KEY`].
     lacks_mask_key: bool,
     /// Shared by all clones, so that the sink's settings follow the task's selector.
@@ -114,6 +116,7 @@ impl Selection {
             lacks_mask_key: is_concealed && shape.spec().has_hashes(),
             shape,
             events: None,
+            sends_first_rows: false,
             published: Arc::default(),
             tables: NameFilter { include: list(INCLUDED_TABLES)?, exclude: list(EXCLUDED_TABLES)? },
             columns: list(EXCLUDED_COLUMNS)?,
@@ -173,8 +176,8 @@ impl Selection {
 impl Selection {
     /// Returns the selection of a destination of events, which no snapshot fills or repairs.
     #[must_use]
-    pub fn for_events(self, when: When) -> Self {
-        Self { shape: self.shape.for_events(), events: Some(when), ..self }
+    pub fn for_events(self, when: When, sends_first_rows: bool) -> Self {
+        Self { shape: self.shape.for_events(), events: Some(when), sends_first_rows, ..self }
     }
 
     /// Returns the selection of a destination whose readers see the key of every delete.

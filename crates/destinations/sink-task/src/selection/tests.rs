@@ -205,7 +205,7 @@ fn only_a_whole_snapshot_under_the_wider_selection_ends_an_omission() {
     }
 }
 
-fn record(value: &str) -> LogRecord {
+pub(super) fn record(value: &str) -> LogRecord {
     let hw = r#"{"v":1,"g":"01","pos":"1","i":0}"#;
     LogRecord {
         from: TopicPartition::new("shop", 0),
@@ -220,7 +220,7 @@ fn record(value: &str) -> LogRecord {
     }
 }
 
-fn event(record: &LogRecord) -> ChangeEvent<'_> {
+pub(super) fn event(record: &LogRecord) -> ChangeEvent<'_> {
     ChangeEvent::decode(0, record.key.as_deref(), record.value.as_deref(), &record.headers).unwrap()
 }
 

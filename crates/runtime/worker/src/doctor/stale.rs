@@ -59,11 +59,11 @@ fn of_sink(task: &Status) -> Option<Finding> {
         ));
     }
 
-    let tables: Vec<_> = fact(task, "tables_incomplete")?
-        .split(", ")
-        .take(MAX_LISTED_TABLES)
-        .map(shell_word)
-        .collect();
+    let incomplete = fact(task, "tables_incomplete");
+    let Some(incomplete) = incomplete.filter(|_| fact(task, "tables_stopped").is_none()) else {
+        return of_waiting_tables(task);
+    };
+    let tables: Vec<_> = incomplete.split(", ").take(MAX_LISTED_TABLES).map(shell_word).collect();
     Some(Finding::new(
         Severity::Warning,
         "TABLE_STALE",
@@ -74,6 +74,22 @@ fn of_sink(task: &Status) -> Option<Finding> {
             tables.join(" ")
         ),
     ))
+}
+
+/// Returns a finding if tables wait in the trail for a cause that can pass, or are catching up.
+fn of_waiting_tables(task: &Status) -> Option<Finding> {
+    let (severity, tables, remedy) = match fact(task, "tables_stopped") {
+        Some(tables) => (
+            Severity::Warning,
+            tables,
+            "fix the reported cause; the table then continues by itself",
+        ),
+        None => (Severity::Note, fact(task, "tables_behind")?, "wait until they have caught up"),
+    };
+    let what = fact(task, "warnings").cloned();
+    let what = what.unwrap_or_else(|| format!("these tables are behind: {tables}"));
+    let effect = "the destination lacks their latest changes, which the log keeps";
+    Some(Finding::new(severity, "TABLE_STALE", what, effect, remedy))
 }
 
 fn fact<'a>(task: &'a Status, wanted: &str) -> Option<&'a String> {

@@ -132,11 +132,19 @@ impl Worker {
     ) -> Result<TrailSink, ConnectorError> {
         let shared = &self.herder.shared;
         let partition = TopicPartition::new(trail, 0);
+        let meters = || (0..).map_while(|task| shared.meters.of(&sink.name, task));
+
+        // The order matters. A task clears this flag after the start's commit, and it reports a waiting
+        // table before the commit that passes the table's records.
+        let is_starting = meters().any(|meter| meter.is_starting.load(Ordering::Acquire));
+        let offsets = Box::pin(shared.cluster.admin.group_offsets(&sink.sink.consumer.group)).await;
+        let committed = offsets.map_err(|error| log_error(&error))?.get(&partition).copied();
+
         let mut needed = Vec::new();
         let mut waiting_from = None;
         let mut is_open = false;
-        for meter in (0..).map_while(|task| shared.meters.of(&sink.name, task)) {
-            // The flag is read first, because it is cleared after the start's commit.
+        for meter in meters() {
+            // The task may have started while the offset was read.
             needed.extend(meter.is_starting.load(Ordering::Acquire).then_some(0));
             if let Some(checkpoint) = meter.confirmed.lock().get(&partition) {
                 is_open = true;
@@ -146,9 +154,7 @@ impl Worker {
         }
 
         // The target's checkpoint and its waiting tables are unknown until a task has read them.
-        needed.extend((!is_open).then_some(0));
-        let offsets = Box::pin(shared.cluster.admin.group_offsets(&sink.sink.consumer.group)).await;
-        let committed = offsets.map_err(|error| log_error(&error))?.get(&partition).copied();
+        needed.extend((is_starting || !is_open).then_some(0));
         needed.extend(waiting_from.take_if(|_| keep != Keep::Retention));
         let needed_from = needed.into_iter().fold(committed.unwrap_or(0), i64::min);
         Ok(TrailSink { name: sink.name.clone(), needed_from, keep, waiting_from })

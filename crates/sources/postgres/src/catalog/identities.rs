@@ -26,6 +26,10 @@ const IDENTITIES: &str = "
            ARRAY(SELECT oid FROM tables WHERE relispartition AND has_identity),
            EXISTS (SELECT FROM pg_replication_slots WHERE slot_name::text = $4 AND active)";
 
+const UPDATED_PARTITIONS: &str = "
+    SELECT ARRAY(SELECT oid FROM pg_class WHERE relispartition AND relkind = 'r'
+                 AND pg_stat_get_tuples_updated(oid) + pg_stat_get_tuples_deleted(oid) > 0)";
+
 /// The result of one check. Tables are given by OID.
 pub(crate) struct Identities {
     /// The published tables without a replica identity.
@@ -38,6 +42,11 @@ pub(crate) struct Identities {
 }
 
 impl Catalog {
+    /// Returns the OIDs of the partitions for which the statistics count an UPDATE or a DELETE.
+    pub(crate) async fn updated_partitions(&self) -> Result<Vec<u32>, ConnectorError> {
+        Ok(self.one("reading the statistics of partitions", UPDATED_PARTITIONS, &[]).await?.get(0))
+    }
+
     /// Checks the published tables, and the tables that `lacked` an identity before.
     pub(crate) async fn identities(
         &self,

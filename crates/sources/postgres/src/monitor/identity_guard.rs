@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use highwater_connector::ConnectorError;
 use highwater_database::postgres::Login;
-use highwater_database::{Engine, has_room};
+use highwater_database::{Address, Engine, delays_shutdown, has_room};
 use tokio::time::{Instant, sleep};
 
 use super::survey;
@@ -21,7 +21,7 @@ use crate::settings::Settings;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// A session is replaced after this time, so that a changed role or a full server is noticed.
+/// A session is replaced after this time, so that a changed role is noticed.
 const SESSION_LIFETIME: Duration = Duration::from_secs(600);
 
 /// The lifetime of a session while the slot is inactive. `DROP DATABASE` is then allowed, and waits
@@ -40,9 +40,22 @@ pub(crate) struct IdentityGuard {
 }
 
 impl IdentityGuard {
-    /// Returns `None` if the connector never removes tables from the publication.
-    pub(crate) fn new(settings: &Settings) -> Option<Self> {
-        (settings.adds_tables() && settings.snapshot.streams()).then(Self::default)
+    /// Returns `None` if the connector never removes tables from the publication. `identified` has the
+    /// partitions that had an identity earlier, and may have lost it while no guard ran.
+    pub(crate) fn new(settings: &Settings, identified: HashSet<u32>) -> Option<Self> {
+        let guard = Self { identified, ..Self::default() };
+        (settings.adds_tables() && settings.snapshot.streams()).then_some(guard)
+    }
+
+    /// Takes the partitions whose rows have been updated or deleted as having had an identity. This is
+    /// the only evidence for a guard without the stored table state.
+    ///
+    /// # Errors
+    /// When the server cannot be queried.
+    pub(crate) async fn consult_statistics(&mut self, login: &Login) -> Result<(), ConnectorError> {
+        let catalog = Box::pin(Catalog::connect(login)).await?;
+        self.identified.extend(catalog.updated_partitions().await?);
+        Ok(())
     }
 
     /// Checks the tables for the lifetime of one session. Calls `on_change` if the catalog should be
@@ -58,7 +71,7 @@ impl IdentityGuard {
     ) -> Result<(), ConnectorError> {
         let mut catalog = Box::pin(Catalog::connect_lasting(login)).await?;
         let opened = Instant::now();
-        let may_stay = has_room(&mut catalog, Engine::Postgres).await;
+        let address = Address::Postgres(login.clone());
         loop {
             let began = Instant::now();
             let lacked = Vec::from_iter(self.lacked.iter().copied());
@@ -76,7 +89,10 @@ impl IdentityGuard {
             let pause = INTERVAL.max(began.elapsed() * 2);
             let lifetime =
                 if found.is_slot_active { SESSION_LIFETIME } else { IDLE_SESSION_LIFETIME };
-            if !may_stay || opened.elapsed() + pause > lifetime {
+            if opened.elapsed() + pause > lifetime
+                || delays_shutdown(&address, opened.into_std()).await
+                || !has_room(&mut catalog, Engine::Postgres).await
+            {
                 drop(catalog);
                 sleep(pause).await;
                 return Ok(());

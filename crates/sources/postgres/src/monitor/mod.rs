@@ -9,6 +9,7 @@ pub(crate) mod old_values;
 pub(crate) mod restore;
 pub(crate) mod survey;
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -117,7 +118,8 @@ pub(crate) struct Watch {
 }
 
 impl Watch {
-    /// Starts the periodic background checks, with `findings` as the initial warnings.
+    /// Starts the periodic background checks, with `findings` as the initial warnings. `identified`
+    /// has the OIDs of the tables that have had a replica identity.
     ///
     /// Only the replication slot is checked until [`Self::compared`] is first called. After that,
     /// the tables are checked too.
@@ -125,6 +127,7 @@ impl Watch {
         settings: &Arc<Settings>,
         store: Arc<dyn TaskStore>,
         findings: Vec<Finding>,
+        identified: HashSet<u32>,
     ) -> Self {
         let shared = Arc::<Mutex<MonitorState>>::default();
         let wake = Arc::new(Notify::new());
@@ -139,6 +142,7 @@ impl Watch {
             Arc::clone(&settings),
             Arc::clone(&store),
             Arc::clone(&wake),
+            identified,
         ));
         let work = Background::spawn(async move {
             let keeper = SessionKeeper::for_task();
@@ -263,8 +267,13 @@ async fn current_login(settings: &Settings, store: &dyn TaskStore) -> Login {
 }
 
 /// Runs the [`IdentityGuard`] beside the periodic checks, which can wait for the stream or for a lock.
-async fn guard_identities(settings: Arc<Settings>, store: Arc<dyn TaskStore>, wake: Arc<Notify>) {
-    let Some(mut guard) = IdentityGuard::new(&settings) else { return };
+async fn guard_identities(
+    settings: Arc<Settings>,
+    store: Arc<dyn TaskStore>,
+    wake: Arc<Notify>,
+    identified: HashSet<u32>,
+) {
+    let Some(mut guard) = IdentityGuard::new(&settings, identified) else { return };
     loop {
         let login = current_login(&settings, &*store).await;
         // The periodic checks report a server that cannot be queried.

@@ -5,10 +5,10 @@ use highwater_pipeline_traits::operator::Operator;
 use highwater_pipeline_traits::text::{plain, printable};
 use serde_json::Value;
 
-use super::schema::{SchemaCopySteps, shape_of};
+use super::schema::{SchemaCopySteps, is_copied, shape_of};
 use crate::checks::stored::config::LEVEL;
 use crate::definitions::ReviewRequest;
-use crate::shared::settings::{REVIEW_CONSENT, REVIEW_RESULT};
+use crate::shared::settings::{CopyLevel, REVIEW_CONSENT, REVIEW_RESULT};
 
 /// Reviews the definitions for a change from the `stored` configuration to `sink`, and returns the
 /// next value of [`REVIEW_RESULT`]. After a failure, it returns `None`, and nothing is released.
@@ -20,8 +20,10 @@ pub(crate) async fn run(
 ) -> Option<String> {
     let consent = sink[REVIEW_CONSENT].as_str().unwrap_or_default();
     let request = ReviewRequest {
-        is_first: stored[REVIEW_RESULT].is_null() || plain(&stored[LEVEL]) != plain(&sink[LEVEL]),
-        has_new_rules: shape_of(stored) != shape_of(sink),
+        guarded_level: guarded_level(stored),
+        checks_again: stored[REVIEW_RESULT].is_null()
+            || plain(&stored[LEVEL]) != plain(&sink[LEVEL])
+            || shape_of(stored) != shape_of(sink),
         consent: consent.split(',').map(str::trim).collect(),
     };
 
@@ -49,4 +51,16 @@ pub(crate) async fn run(
         operator.warn(&printable(sentence.as_bytes()));
     }
     Some(Vec::from_iter(review.result).join(","))
+}
+
+/// Returns the level up to which a stored sink holds back unreviewed definitions.
+fn guarded_level(stored: &Value) -> CopyLevel {
+    let shape = shape_of(stored);
+    if !is_copied(stored) || !shape.has_masks() && !shape.has_filters() {
+        CopyLevel::None
+    } else if plain(&stored[LEVEL]).trim().eq_ignore_ascii_case("full") {
+        CopyLevel::Full
+    } else {
+        CopyLevel::Tables
+    }
 }

@@ -1,7 +1,8 @@
 //! Reviews the constants of the definitions that use a table with a mask or a `where`.
 //!
-//! The first plan shows them all. A later one releases only those that the file names. A definition
-//! whose constant is a hidden value in the source's rows is never released.
+//! The first plan that copies a kind of definition shows and releases them all. A later one releases only
+//! those that the file names. A definition whose constant is a hidden value in the source's rows is never
+//! released.
 
 use std::collections::BTreeSet;
 
@@ -29,10 +30,10 @@ const SHOWN_WIDTH: usize = 60;
 
 /// The circumstances of a review.
 pub(crate) struct ReviewRequest<'a> {
-    /// Whether every definition is shown and released, as in a copy's first plan.
-    pub is_first: bool,
-    /// Whether the rules have changed, so that a reviewed constant may have become a hidden value.
-    pub has_new_rules: bool,
+    /// The level up to which the stored copy holds definitions back. For the others, this plan is the first.
+    pub guarded_level: CopyLevel,
+    /// Whether the earlier constants must be searched for hidden values, as after a change of the rules.
+    pub checks_again: bool,
     /// The codes of the definitions that the file releases.
     pub consent: Vec<&'a str>,
 }
@@ -49,27 +50,30 @@ pub(crate) struct Review {
 }
 
 impl ReviewRequest<'_> {
-    /// `kept` are the earlier results that still hold, `present` the constants that the target has,
-    /// and `hidden` the hidden values in lower case.
+    /// `guarded` are the definitions within `guarded_level`, `kept` the earlier results that still hold,
+    /// `present` the constants that the target has, and `hidden` the hidden values in lower case.
     fn decide(
         &self,
-        definitions: &[Definition],
+        [definitions, guarded]: [&[Definition]; 2],
         [kept, present]: [&Reviewed; 2],
         hidden: &BTreeSet<String>,
     ) -> Review {
         let mut review = Review { result: kept.clone(), ..Review::default() };
         review.result.insert(DONE.to_owned());
         let known = kept | present;
+        let mut held: BTreeSet<_> = guarded.iter().flat_map(|it| &it.constants).collect();
+        held.retain(|constant| !known.contains(&digest(constant)));
 
         for definition in definitions.iter().filter(|it| !it.is_reviewed(kept)) {
             let Definition { kind, name, constants } = definition;
             let mut values = constants.iter().flat_map(|it| values_in(it));
+            let is_first = constants.iter().all(|it| !held.contains(it));
             review.result.remove(&definition.hidden_mark());
             if values.any(|it| hidden.contains(&it.to_lowercase())) {
                 review.result.insert(definition.hidden_mark());
             } else if definition.is_reviewed(&known) {
                 review.result.extend(constants.iter().map(|it| digest(it)));
-            } else if self.is_first || self.consent.contains(&definition.code().as_str()) {
+            } else if is_first || self.consent.contains(&definition.code().as_str()) {
                 review.result.extend(constants.iter().map(|it| digest(it)));
                 let shown =
                     constants.iter().map(|it| format!("'{}'", cut(it.clone(), SHOWN_WIDTH)));
@@ -84,6 +88,11 @@ impl ReviewRequest<'_> {
         }
         review
     }
+}
+
+/// Returns true for a table's clause that only the level `full` copies.
+fn is_full_clause(definition: &Definition) -> bool {
+    ["default", "check constraint"].contains(&definition.kind.as_str())
 }
 
 fn cause(waiting: &Definition) -> String {
@@ -142,16 +151,22 @@ impl Copier {
         let mut definitions = self.guarded(&source, objects, &others);
         // A copy without these clauses is spared the search of its tables.
         if self.settings.schema_copy.level != CopyLevel::Full {
-            definitions.retain(|it| {
-                !["default", "check constraint"].contains(&it.kind.as_str())
-                    || request.consent.contains(&it.code().as_str())
-            });
+            definitions
+                .retain(|it| !is_full_clause(it) || request.consent.contains(&it.code().as_str()));
         }
+        let guarded = match request.guarded_level {
+            CopyLevel::None => Vec::new(),
+            CopyLevel::Tables if self.settings.schema_copy.level == CopyLevel::Full => {
+                let all = self.guarded(&source, None, &[]);
+                all.into_iter().filter(|it| !is_full_clause(it)).collect()
+            }
+            CopyLevel::Tables | CopyLevel::Full => definitions.clone(),
+        };
 
         let mut kept = Reviewed::new();
         let mut present = Box::pin(reviewed::in_target(&self.settings)).await?;
         let earlier = reviewed::constants(&self.settings).await?.iter().cloned();
-        if request.is_first || request.has_new_rules {
+        if request.checks_again {
             present.extend(earlier);
         } else {
             kept.extend(earlier);
@@ -161,7 +176,7 @@ impl Copier {
         let values: BTreeSet<_> =
             unchecked.flat_map(|it| &it.constants).flat_map(|it| values_in(it)).collect();
         let hidden = Box::pin(self.hidden_among(&source, &values)).await?;
-        Ok(request.decide(&definitions, [&kept, &present], &hidden))
+        Ok(request.decide([&definitions, &guarded], [&kept, &present], &hidden))
     }
 
     /// Returns those of the `values` that the rules hide in the source's rows, in lower case.
@@ -237,13 +252,15 @@ mod tests {
         let hidden = ["ada@b".to_owned()].into();
         let earlier: Reviewed = [digest("new")].into();
 
-        for (is_first, consent, expected) in [
-            (true, Vec::new(), [true, true, false]),
-            (false, Vec::new(), [true, false, false]),
-            (false, every_code, [true, true, false]),
+        for (guarded, consent, expected) in [
+            (&views[..0], Vec::new(), [true, true, false]),
+            (&views[..1], Vec::new(), [true, true, false]),
+            (&views[..], Vec::new(), [true, false, false]),
+            (&views[..], every_code, [true, true, false]),
         ] {
-            let request = ReviewRequest { is_first, has_new_rules: false, consent };
-            let review = request.decide(&views, [&earlier, &Reviewed::new()], &hidden);
+            let guarded_level = CopyLevel::Tables;
+            let request = ReviewRequest { guarded_level, checks_again: false, consent };
+            let review = request.decide([&views, guarded], [&earlier, &Reviewed::new()], &hidden);
             assert_eq!(views.each_ref().map(|it| it.is_reviewed(&review.result)), expected);
             assert_eq!(review.waiting.len(), usize::from(!expected[1]));
             assert!(!review.released.concat().contains("Ada"));
