@@ -38,7 +38,7 @@ class Postgres(SinkTest):
     def test_a_check_stops_the_tables_of_one_transaction_until_it_is_dropped(self):
         self.begin("e", "f")
         reads = self.reads()
-        self.source("INSERT INTO f VALUES (3, 3); INSERT INTO e VALUES (3, 3), (4, 400)")
+        self.source("BEGIN; INSERT INTO f VALUES (3, 3); INSERT INTO e VALUES (3, 3), (4, 400); COMMIT")
         self.warns("small_e")
         self.source("DELETE FROM e WHERE id = 1; UPDATE e SET n = 20 WHERE id = 2")
         self.settle()
@@ -88,7 +88,7 @@ class Postgres(SinkTest):
     def test_a_large_transaction_waits_as_a_whole(self):
         self.begin("e", "f", settings=ISOLATING | {"batch.size": "10"})
         rows = "INSERT INTO f SELECT i, 1 FROM generate_series({0}, {0} + 99) i"
-        self.source(f"{rows.format(100)}; INSERT INTO e VALUES (3, 300); {rows.format(200)}")
+        self.source(f"BEGIN; {rows.format(100)}; INSERT INTO e VALUES (3, 300); {rows.format(200)}; COMMIT")
         self.warns("small_e")
         self.settle()
         self.shows("SELECT count(*) FROM f", "2")

@@ -137,8 +137,8 @@ impl<T: Default + Send + Sync> Gate<T> {
                 continue;
             };
 
-            let stop = waits.holds().stop_of(&cause);
-            if stop.is_some_and(|stop| stop.kind.reach() == Reach::Transactions) {
+            let stop = waits.holds_mut().stop_mut(&cause);
+            if stop.as_ref().is_some_and(|stop| stop.kind.reach() == Reach::Transactions) {
                 self.transaction.cause.get_or_insert_with(|| cause.clone());
             }
             self.keep_for_test(entry, &subject, &cause, stop);
@@ -194,9 +194,10 @@ impl<T: Default + Send + Sync> Gate<T> {
         entry: &mut Entry<T>,
         subject: &Subject,
         cause: &str,
-        stop: Option<&Stop>,
+        stop: Option<&mut Stop>,
     ) {
-        let Some(Stop { kind: StopKind::Refused(_), record: Some(refused), .. }) = stop else {
+        let Some(Stop { kind: StopKind::Refused(_), record: Some(refused), sequel, .. }) = stop
+        else {
             return;
         };
         if !matches!(entry.screening, Screening::Due) {
@@ -213,6 +214,7 @@ impl<T: Default + Send + Sync> Gate<T> {
             && is_same_row(correction.as_ref().unwrap_or(first), entry)
         {
             *correction = Some(entry.take());
+            *sequel = (*sequel).max(self.abilities.keeps_current_rows.then_some(Sequel::Corrected));
         }
     }
 

@@ -170,7 +170,6 @@ pub struct CopyTask<S: CopySink> {
 impl<S: CopySink> CopyTask<S> {
     /// Creates a task without connecting.
     pub fn new(sink: S) -> Self {
-        let earlier_progress = S::KEEPS_STATUS.then(Progress::default);
         let selection = sink.selection();
         Self {
             sink,
@@ -181,7 +180,7 @@ impl<S: CopySink> CopyTask<S> {
             reader: None,
             run: None,
             handover: Arc::default(),
-            earlier_progress,
+            earlier_progress: None,
             earlier_duplicates: 0,
         }
     }

@@ -241,7 +241,9 @@ impl<S: TableStore> Writer<S> {
         if let Some(gap) = batch.last().filter(|it| matches!(it.screening, Screening::ReplayedGap))
         {
             let behind = self.round.tables_behind().into_iter();
-            let passed = behind.filter(|(_, offset)| *offset <= gap.record.offset);
+            let passed = behind.filter(|(table, offset)| {
+                *offset <= gap.record.offset && !self.round.is_held(table)
+            });
             tables.extend(passed.map(|(table, _)| table));
         }
         tables

@@ -14,7 +14,7 @@ use serde_json::json;
 
 use super::CutoverRun;
 use crate::waiting::catch_up::{
-    POLL_INTERVAL, no_table_behind, require_no_stopped_table, sink_offset, through_outage,
+    POLL_INTERVAL, require_no_stopped_table, sink_offset, through_outage,
 };
 
 type Result<T> = std::result::Result<T, CommandError>;
@@ -40,18 +40,18 @@ fn is_torn_transaction(first: &Hw, last: &Hw) -> bool {
 impl CutoverRun<'_> {
     /// Waits until the target has every complete transaction. The source connector must be stopped.
     pub(super) async fn drain_trail(&self, pipeline: &Pipeline) -> Result<()> {
-        let sink = &pipeline.sink.name;
-        if self.is_drained(pipeline).await? {
-            return no_table_behind(self.api, sink).await;
+        if self.has_all_tables(pipeline).await? {
+            return Ok(());
         }
 
+        let sink = &pipeline.sink.name;
         let client = Client::new(self.api);
         let mut progress = self.api.operator().progress();
         progress.say("applying the trail");
         self.resume_sink(pipeline).await?;
 
         let mut reads_source = !["", "none"].contains(&pipeline.sink.setting(SCHEMA_COPY).as_str());
-        while !self.is_drained(pipeline).await? {
+        while !self.has_all_tables(pipeline).await? {
             tokio::time::sleep(POLL_INTERVAL).await;
             let status = through_outage(async || client.status(sink).await).await?;
             if status.task_state() == Some(ConnectorState::Running) {
@@ -64,7 +64,20 @@ impl CutoverRun<'_> {
                 self.stop_reading_definitions(sink).await?;
             }
         }
-        no_table_behind(self.api, sink).await
+        Ok(())
+    }
+
+    /// Returns true if the trail is drained, and no table is behind the sink's offset. Only a task that has
+    /// opened its target knows the latter.
+    async fn has_all_tables(&self, pipeline: &Pipeline) -> Result<bool> {
+        if !self.is_drained(pipeline).await? {
+            return Ok(false);
+        }
+        let client = Client::new(self.api);
+        let status = through_outage(async || client.status(&pipeline.sink.name).await).await?;
+        Ok(status.tasks.first().is_some_and(|task| {
+            task.fact("rows_written").is_some() && task.fact("tables_behind").is_none()
+        }))
     }
 
     /// Frees a sink that waits for the lost database's catalog.

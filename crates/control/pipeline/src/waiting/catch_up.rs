@@ -110,7 +110,7 @@ pub(crate) async fn confirmed(api: &dyn Server, sink: &str, end: u64) -> Result<
 }
 
 /// Waits for the tables whose records the sink's checkpoint has passed. Fails if one needs an operator.
-pub(crate) async fn no_table_behind(api: &dyn Server, sink: &str) -> Result<(), CommandError> {
+async fn no_table_behind(api: &dyn Server, sink: &str) -> Result<(), CommandError> {
     let began = Instant::now();
     loop {
         through_outage(async || require_no_stopped_table(api, sink).await).await?;

@@ -15,7 +15,9 @@ const MAX_PAUSE: Duration = Duration::from_mins(10);
 /// The tables that wait with a stopped one. Each variant includes the earlier ones.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Reach {
-    /// The table under its other names, and the partitions of its root.
+    /// No other table. The id of the stopped one covers its later names.
+    Alone,
+    /// The tables that share its names or its root.
     Table,
     /// The tables that unlogged foreign key actions connect with it.
     Cascades,
@@ -38,7 +40,7 @@ impl StopKind {
     /// Returns the tables that wait with the stopped one.
     pub const fn reach(self) -> Reach {
         match self {
-            Self::Review => Reach::Table,
+            Self::Review => Reach::Alone,
             Self::Rules(reach) | Self::Refused(reach) => reach,
         }
     }
@@ -47,6 +49,8 @@ impl StopKind {
 /// A later record of a stopped table that can end its wait. Each variant outranks the earlier ones.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Sequel {
+    /// The refused row has changed again.
+    Corrected,
     /// The table's definition has changed since the last attempt, or it was truncated.
     Changed,
     /// The table was dropped by the record at this offset.
@@ -235,6 +239,15 @@ impl Holds {
         own.or_else(|| of_children.find(reaches_parents)).map(|hold| hold.cause.as_str())
     }
 
+    /// Notes a withheld record for the table `cause`, which no record may name, as with an outbox.
+    pub(super) fn note_withheld(&mut self, cause: &str, offset: i64) {
+        if self.stops.get(cause).is_some_and(|stop| stop.offset <= offset)
+            && let Some(hold) = self.held.get_mut(cause)
+        {
+            hold.has_withheld = true;
+        }
+    }
+
     /// Notes a withheld record that can end the stop of its own table. A replay meets the same records
     /// again, so each counts only if it has not been acted on: `is_first_reading` and `excused_until` say so.
     pub(super) fn note_later_record(
@@ -244,18 +257,25 @@ impl Holds {
         is_first_reading: bool,
         excused_until: i64,
     ) {
-        let sequel = match subject.effect {
-            Effect::RequestedRead if offset > excused_until => Sequel::RequestedRead(offset),
-            Effect::Drop if offset >= excused_until => Sequel::Dropped(offset),
-            Effect::Truncate | Effect::SchemaChange if is_first_reading => Sequel::Changed,
-            _ => return,
-        };
-
         let TableRef { name, id } = &subject.table;
         let first_name = id.as_ref().and_then(|id| self.names.get(id));
         let name = first_name.filter(|it| self.stops.contains_key(*it)).unwrap_or(name);
-        if let Some(stop) = self.stops.get_mut(name).filter(|stop| stop.offset < offset) {
-            stop.sequel = stop.sequel.max(Some(sequel));
-        }
+        let Some(stop) = self.stops.get_mut(name).filter(|stop| stop.offset < offset) else {
+            return;
+        };
+
+        let sequel = match (subject.effect, stop.kind) {
+            (Effect::Drop, _) if offset >= excused_until => Sequel::Dropped(offset),
+            (Effect::SchemaChange, StopKind::Review) if is_first_reading => Sequel::Changed,
+            (_, StopKind::Review) => return,
+            (Effect::RequestedRead, _) if offset > excused_until => Sequel::RequestedRead(offset),
+            (Effect::Truncate | Effect::SchemaChange, StopKind::Refused(_))
+                if offset >= excused_until =>
+            {
+                Sequel::Changed
+            }
+            _ => return,
+        };
+        stop.sequel = stop.sequel.max(Some(sequel));
     }
 }

@@ -115,6 +115,7 @@ impl Waits {
     pub fn withhold(&mut self, subject: &Subject, offset: i64) -> Option<String> {
         let cause = self.holds.cause_of(subject, offset)?.to_owned();
         self.tie(subject, offset, &cause);
+        self.holds.note_withheld(&cause, offset);
         let is_first_reading = offset >= self.positions.head_offset();
         let excused_until = self.positions.excused_until(&subject.table.name);
         self.holds.note_later_record(subject, offset, is_first_reading, excused_until);

@@ -220,7 +220,9 @@ impl Positions {
 
             let Some(position) = self.behind.get_mut(table) else { continue };
             let before = (position.is_scanned, position.is_review, position.excused_until);
-            position.is_scanned |= next == self.head;
+            // Only the task knows of a later record that it has yet to act on.
+            let has_sequel = holds.stop_of(table).is_some_and(|stop| stop.sequel.is_some());
+            position.is_scanned = !has_sequel && (position.is_scanned || next == self.head);
             position.is_review =
                 holds.stop_of(&hold.cause).is_some_and(|stop| stop.kind == StopKind::Review);
             position.excused_until = position.excused_until.max(hold.excused_until);

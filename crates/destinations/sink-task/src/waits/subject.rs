@@ -104,7 +104,8 @@ impl Subject {
     /// Returns the tables that must wait with this record, for a stop of this reach.
     pub(super) fn tables_within(&self, reach: Reach) -> impl Iterator<Item = &TableRef> {
         let children = if reach >= Reach::Cascades { &self.children[..] } else { &[] };
-        [&self.table].into_iter().chain(&self.relatives).chain(children)
+        let relatives = if reach >= Reach::Table { &self.relatives[..] } else { &[] };
+        [&self.table].into_iter().chain(relatives).chain(children)
     }
 }
 

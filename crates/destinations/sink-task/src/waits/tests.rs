@@ -96,3 +96,27 @@ fn a_stored_position_is_read() {
     assert_eq!(waiting_tables(&notes), ["s.a".to_owned()].into());
     assert_eq!(Waits::new(&at(9), &notes, Holds::default()).behind()["s.a"], 7);
 }
+
+#[test]
+fn a_review_does_not_hold_the_root_that_its_table_joins() {
+    let mut waits = Waits::new(&at(0), &[], Holds::default());
+    stop(&mut waits, "new", 1, StopKind::Review);
+    let partition = |name| Subject { relatives: vec![TableRef::named("root")], ..row(name) };
+    assert!(waits.withhold(&partition("new"), 2).is_some());
+    assert_eq!(waits.withhold(&partition("old"), 3), None);
+}
+
+#[test]
+fn a_new_task_finds_a_truncate_that_no_task_has_acted_on() {
+    let mut notes = waiting_until(50_000);
+    for _ in 0..2 {
+        let mut waits = Waits::new(&at(50_000), &notes, Holds::default());
+        waits.begin();
+        stop(&mut waits, "a", 15, StopKind::Refused(Reach::Table));
+        waits.withhold(&Subject::new(TableRef::named("a"), Effect::Truncate), 30);
+        waits.advance(&at(40));
+        assert_eq!(waits.holds().stop_of("a").unwrap().sequel, Some(Sequel::Changed));
+        assert!(!waits.can_skip_ahead());
+        notes = self::notes(&waits);
+    }
+}
