@@ -1,6 +1,6 @@
 """A webhook is signed by default, and a pipeline's secrets leave the data folder with it."""
 
-# suite: part=pipelines/stray-secrets full
+# suite: part=pipelines/stray-secrets full packages=standardwebhooks==1.4.2
 
 import stat
 from pathlib import Path
