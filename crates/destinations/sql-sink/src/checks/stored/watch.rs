@@ -21,6 +21,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::document::StoredDocument;
 use crate::shared::sql::bookkeeping::{Document, RowGroup, StoredRow, TABLES, WATCH_PREFIX};
+use crate::shared::sql::privileges::closed_function;
 
 /// The most notes of one table.
 const SLOTS: u32 = 65_536;
@@ -285,8 +286,9 @@ impl<'a> Watch<'a> {
         );
         format!(
             "CREATE FUNCTION {function} RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
-             SET search_path = pg_catalog, pg_temp AS {}; REVOKE ALL ON FUNCTION {function} FROM PUBLIC",
-            engine.literal(&body)
+             SET search_path = pg_catalog, pg_temp AS {}; {}",
+            engine.literal(&body),
+            closed_function(&function)
         )
     }
 

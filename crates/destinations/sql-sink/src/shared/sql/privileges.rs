@@ -8,6 +8,7 @@
 
 use super::SNAPSHOT_KEYS;
 use super::bookkeeping::TABLES;
+use crate::shared::types::Engine;
 
 /// The `FROM` item and the `WHERE` clause for the web roles.
 const WEB_ROLES: &str = "pg_roles web WHERE web.rolname IN ('anon', 'authenticated')";
@@ -153,6 +154,20 @@ fn bookkeeping_writers() -> String {
          GROUP BY own.oid, relname, grantee",
         own_tables = own_tables(),
     )
+}
+
+/// Returns a statement that leaves a function to its owner, whatever the default privileges have granted.
+pub(crate) fn closed_function(function: &str) -> String {
+    let function = Engine::Postgres.literal(function);
+    let body = format!(
+        "DECLARE holder text; BEGIN
+         FOR holder IN SELECT {GRANTEE}
+             FROM pg_proc, aclexplode(nullif(coalesce(proacl, acldefault('f', proowner)), '{{}}'))
+             WHERE oid = {function}::regprocedure AND grantee <> proowner
+         LOOP EXECUTE format('REVOKE ALL ON FUNCTION %s FROM %s', {function}::regprocedure, holder); END LOOP;
+         END"
+    );
+    format!("DO {}", Engine::Postgres.literal(&body))
 }
 
 /// Returns the OIDs of the bookkeeping tables as a list in SQL.
