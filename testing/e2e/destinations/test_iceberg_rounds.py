@@ -27,6 +27,11 @@ class Rounds(destination_test.IcebergDestination):
             shutil.copytree(saved / folder, self.lake / folder)
         self.resume()
 
+    def catches_up(self, table, *rows):
+        """Waits for a table that was stopped. The sink's offset has passed it, and so promises nothing."""
+        self.wait(f"{table} has caught up", lambda: len(self.rows(table)) == len(rows))
+        self.shows(table, *rows)
+
     def test_each_table_resumes_at_its_own_offset(self):
         self.trail.insert("t", id=1, note="a")
         self.insert("a")
@@ -189,7 +194,7 @@ class Rounds(destination_test.IcebergDestination):
         self.assertEqual(self.fact("tables_stopped"), "public.t")
         self.assertIn("last version", self.highwater("doctor", check=False))
         self.paste(self.fact("table_remedy").split("; or ")[0])
-        self.shows("t", "1 2024-01-02", "2 2024-01-03", "3 None")
+        self.catches_up("t", "1 2024-01-02", "2 2024-01-03", "3 None")
         self.has("bag", "a", "later")
         self.has_no_warning()
 
@@ -205,7 +210,7 @@ class Rounds(destination_test.IcebergDestination):
         self.insert("later")
         self.expect("later")
         damage.unlink()
-        self.shows("t", "1 a", "2 b")
+        self.catches_up("t", "1 a", "2 b")
         self.has("bag", "a", "later")
         self.has_no_warning()
 
@@ -226,6 +231,6 @@ class Rounds(destination_test.IcebergDestination):
             self.wait(f"{table} hides it", lambda table=table: self.rows(table) == [{"id": 1, "day": None}])
         self.trail.write("snapshot_end", "held")
         self.restart(settings | {"iceberg.unfit.values": "null"})
-        self.shows("stopped", "1 None", "2 None")
+        self.catches_up("stopped", "1 None", "2 None")
         self.has("held", "2 None")
         self.has_no_warning()

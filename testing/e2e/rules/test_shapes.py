@@ -125,7 +125,8 @@ class Shapes(ShopTest):
         self.assertNotIn("waits", self.sent())
         self.assertEqual(self.streamed("ERROR")[-1]["code"], "SHAPE_NOT_APPLICABLE")
 
-        without_ddl = {"rules": [{"action": "exclude", "filter": {"operationTypes": ["DDL"]}}]}
+        tables = {"action": "include", "filter": {"objectNames": ["public.people", "public.orders"]}}
+        without_ddl = {"rules": [tables, {"action": "exclude", "filter": {"operationTypes": ["DDL"]}}]}
         self.server.rest("PATCH", "/services/v2/stream/shop-app", without_ddl)
         self.assertEqual(self.streamed("ERROR")[-1]["code"], "SHAPE_NOT_APPLICABLE")
 
@@ -147,12 +148,13 @@ class Shapes(ShopTest):
 
     def test_a_corrected_rule_delivers_the_events_that_have_waited(self) -> None:
         self.stop_people("events")
+        self.sql("INSERT INTO people (email, story) VALUES ('w', 'has waited')")
         self.file.write_text(self.file.read_text().replace("region <>", "story <>"))
         self.apply("--yes")
         self.sql("INSERT INTO people (email, story) VALUES ('g', 'resumed')")
         self.arrives("resumed")
         wait_until("the stop ends", lambda: "is stopped" not in self.status(), every=0.5, details=self.status)
-        self.assertIn(hashed("e"), self.sent())
+        self.assertIn("has waited", self.sent())
         self.assertEqual((self.gaps(), self.sent().count("after the drop")), ([], 1))
         self.assertNotIn("missed changes", self.status())
 
