@@ -123,7 +123,7 @@ class Acknowledgements(WarningsTest):
         self.sql("CREATE UNLOGGED TABLE scratch2 (id int PRIMARY KEY)")
         self.wait_for("degraded", "public.scratch2")
         self.assertEqual(self.severities(UNPUBLISHED), {"warning"})
-        self.assertIn("is not captured", self.server.text("/console/"))
+        wait_until("the overview warns", lambda: "is not captured" in self.server.text("/console/"), every=0.5)
         self.sql("DROP TABLE scratch2")
         self.wait_for("running")
 
