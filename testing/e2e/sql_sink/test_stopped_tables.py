@@ -312,8 +312,8 @@ class Commands(CutoverTest):
         self.assertIn("is stopped by", self.command("cutover", source, target, "", 1))
 
         target.run("ALTER TABLE e DROP CONSTRAINT small_e")
+        wait_until("the table continues", lambda: target.run("SELECT max(n) FROM e") == "300", every=0.2)
         self.command("cutover", source, target)
-        self.assertEqual(target.run("SELECT max(n) FROM e"), "300")
 
     def test_the_audit_skips_a_stopped_table(self):
         source, target = Schema.create("postgres"), Schema.create("postgres")

@@ -11,7 +11,9 @@ use highwater_cdc::rules::shape::{
     SETTING, STOPPED, ShapeError, ShapeRule, ShapedRecord, TableShape, TrailShaper,
 };
 use highwater_cdc::rules::{Aliases, Lineage};
-use highwater_connector::{ConnectorError, LogRecord, Problem, SideTopics, SinkRecord, advice};
+use highwater_connector::{
+    ConnectorError, LogRecord, Problem, SideTopics, SinkRecord, TableKey, advice,
+};
 
 use super::{EncodeError, Encoder, decode};
 use crate::error;
@@ -30,6 +32,16 @@ pub(super) fn not_a_trail_error(record: &LogRecord) -> EncodeError {
     let why =
         format!("needs a trail, but the record at offset {offset} of {from} is of another kind");
     EncodeError::Stop(error::invalid_setting(Problem::new(SETTING, why)))
+}
+
+/// Stops the record's table, or the task if the table has no description, which no rule can mend.
+fn shape_failure(error: ShapeError, change: &ChangeEvent<'_>, lineage: &Lineage) -> EncodeError {
+    let key = change.table_key().map(|(table, version)| TableKey { table: table.into(), version });
+    if key.is_some_and(|key| lineage.description(&key).is_none()) {
+        EncodeError::Stop(error.into())
+    } else {
+        EncodeError::Unshaped(error)
+    }
 }
 
 impl From<ShapeError> for EncodeError {
@@ -301,10 +313,13 @@ impl Encoder {
     ) -> Result<T, EncodeError> {
         let trail = change.server().filter(|server| *server == &*record.from.topic);
         let trail = trail.ok_or_else(|| not_a_trail_error(record))?;
-        Ok(match self.schemas.shaper(trail) {
-            Some((shaper, lineage)) => work(shaper, lineage)?,
-            None => work(&TrailShaper::new(self.settings.shape.clone()), &Lineage::default())?,
-        })
+        let run = |shaper: &TrailShaper, lineage: &Lineage| {
+            work(shaper, lineage).map_err(|error| shape_failure(error, change, lineage))
+        };
+        match self.schemas.shaper(trail) {
+            Some((shaper, lineage)) => run(shaper, lineage),
+            None => run(&TrailShaper::new(self.settings.shape.clone()), &Lineage::default()),
+        }
     }
 
     /// Encodes a shaped record under its new table name. Its dead letter keeps the source's name.
