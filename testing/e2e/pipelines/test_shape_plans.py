@@ -220,6 +220,11 @@ class ShapePlans(UnattendedTest):
         self.write(destinations, columns={"customers": ["id", "name", "card"]})
         self.assertIn("Send the hidden public.customers.card", self.apply(code=3))
         self.apply("--yes")
+        self.says("status", "public.customers.card waits for a review")
+        for destination in destinations.values():
+            destination["reviewed"] = ["public.customers.card"]
+        self.write(destinations, columns={"customers": ["id", "name", "card"]})
+        self.apply("--yes")
         self.expect("customers", f"1|{hashed('Ada')}|CARD-1")
 
         key_file.write_text(KEY * 2)
