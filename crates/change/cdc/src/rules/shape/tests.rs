@@ -121,13 +121,13 @@ fn an_update_that_crosses_a_condition_stays_an_update_for_events() {
 #[test]
 fn a_condition_shows_no_key_of_a_row_without_its_old_values() {
     let [copy, allowed] = [json!({}), json!({"other_keys": "send"})].map(|general| {
-        let rules = json!({"t": {"where": "region = 'eu'"}, "*": general});
+        let rules = json!({"t": {"where": "region is null"}, "*": general});
         DestinationShape::new(ShapeSpec::parse(&rules.to_string()).unwrap(), None).unwrap()
     });
     assert_eq!(copy.digest(), allowed.digest());
     let shapes = [copy.clone(), allowed.showing_deleted_keys(), copy.showing_deleted_keys()];
 
-    let inside = json!({"id": 1, "region": "eu", "note": "a"});
+    let inside = json!({"id": 1, "region": null, "note": "a"});
     let outside = json!({"id": 2, "region": "us", "note": "b"});
     let [own_key, other_key] = [1, 2].map(|id| json!({ "id": id }));
     let absent = Value::Null;
